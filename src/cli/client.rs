@@ -133,6 +133,12 @@ impl Client {
         self.connection.retries = 0;
         self
     }
+    /// Replaces the timeout of calls.
+    #[must_use]
+    pub(crate) fn with_call_timeout(mut self, timeout: Duration) -> Self {
+        self.connection.timeout = timeout;
+        self
+    }
     /// Returns the token.
     pub fn token(&self) -> Option<&Secret<String>> {
         self.token.as_ref()
@@ -195,6 +201,19 @@ impl Client {
             Some(envelope) => self.check_read_time(call, &envelope).map(|()| Some(envelope)),
             None => Err(CallError::Unreachable(format!("{} {:?}: the response is not a JSON object", call.method, self.url(call)))),
         }
+    }
+
+    /// Sends a call without response wrapping. Returns the data of the response, with its warnings in `warnings`.
+    pub(crate) fn data(&self, call: ApiCall) -> Result<Value, CallError> {
+        let call = call.unwrapped();
+        let response = self.send(&call)?;
+        if response.status >= 300 {
+            return Err(CallError::Refused { status: response.status, head: self.head(&call, &self.url(&call)), body: response.body });
+        }
+        let envelope = response.json().unwrap_or_default();
+        let mut data = super::members_of(&envelope);
+        data.extend(envelope.get("warnings").map(|warnings| ("warnings".to_owned(), warnings.clone())));
+        Ok(data.into())
     }
 
     /// A cache or an earlier release would return the present state for a read at an earlier time.

@@ -240,6 +240,29 @@ impl Connection {
         Self::gather(parsed, &[("address", "ADDR")], file)
     }
 
+    /// Returns settings for the node at `url` that no flag or variable can weaken. `ca_pem` replaces the system's authorities.
+    pub(crate) fn pinned(url: &str, ca_pem: Option<&str>) -> Self {
+        Self {
+            address: url.to_owned(),
+            credentials: None,
+            sites: Arc::default(),
+            ca_cert: None,
+            ca_cert_text: ca_pem.map(str::to_owned),
+            ca_path: None,
+            client_cert: None,
+            skip_verify: false,
+            server_name: None,
+            proxy: None,
+            timeout: TIMEOUT_DEFAULT,
+            retries: 0,
+            ignores_redirects: true,
+            closes_idle: true,
+            namespace: None,
+            wrap_ttl: None,
+            headers: Vec::new(),
+        }
+    }
+
     /// Returns the settings for the server at `address`. `setting` is the name of the address in errors.
     ///
     /// # Errors

@@ -45,3 +45,9 @@ impl Failure {
 
 /// Result of a command: exit code, or failure.
 pub type Outcome = Result<u8, Failure>;
+
+impl From<coffer_authority::AuthorityError> for Failure {
+    fn from(error: coffer_authority::AuthorityError) -> Self {
+        Self::local(error.to_string())
+    }
+}

@@ -116,7 +116,8 @@ impl Invocation {
         input::query(self.parsed.args.get(skip..).unwrap_or_default(), &mut std::io::stdin())
     }
 
-    fn explain(&self) -> Option<OutputOnly> {
+    /// Returns what the command prints instead of making its calls.
+    pub fn explain(&self) -> Option<OutputOnly> {
         if self.is("output-curl-string") {
             Some(OutputOnly::Curl)
         } else if self.is("output-policy") {

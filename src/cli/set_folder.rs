@@ -3,15 +3,17 @@
 //! Only commands of the operator write the list. A response of a server never adds to it, because key shares go to its nodes.
 
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
 use super::config::server_url;
 use super::failure::Failure;
-use coffer_types::text;
+use super::files::{self, read_if_present};
+use coffer_authority::Authority;
+use coffer_types::Secret;
 
 /// File with one API URL on each line. `#` begins a comment. A comment after a URL is the id of the node's site.
 const NODES: &str = "nodes";
 const CA_CERT: &str = "ca.crt";
+const CA_KEY: &str = "ca.key";
 
 /// A line of the list of nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,6 +80,56 @@ impl SetFolder {
     pub fn path(&self) -> &Path {
         &self.0
     }
+
+    /// Reports whether the folder has a file of any set.
+    pub fn is_in_use(&self) -> bool {
+        [NODES, CA_CERT, CA_KEY].iter().any(|name| self.0.join(name).exists())
+    }
+
+    /// Returns the root authority; `None` without its key or its certificate.
+    ///
+    /// # Errors
+    /// If a file is unreadable or invalid.
+    pub fn authority(&self) -> Result<Option<Authority>, Failure> {
+        let key = read_if_present(&self.0.join(CA_KEY))?.map(Secret::new);
+        let Some((certificate, key)) = read_if_present(&self.0.join(CA_CERT))?.zip(key) else { return Ok(None) };
+        Authority::from_pem(certificate, key).map(Some).map_err(|error| Failure::local(format!("{}: {error}", self.0.display())))
+    }
+
+    /// Stores the certificate of the set's authority, and its key unless the operator manages that.
+    ///
+    /// # Errors
+    /// If a file cannot be written.
+    pub fn store_authority(&self, certificate: &str, key: Option<&Secret<String>>) -> Result<(), Failure> {
+        files::create_folder(&self.0, 0o700)?;
+        key.map_or(Ok(()), |key| files::replace(&self.0.join(CA_KEY), key.expose(), 0o600, None))?;
+        files::replace(&self.0.join(CA_CERT), certificate, 0o644, None)
+    }
+
+    /// Removes the nodes that `is_removed` selects, and appends those of `added` that are missing. Other lines stay as they are.
+    ///
+    /// # Errors
+    /// If the list is invalid, or cannot be written.
+    pub fn update_nodes(&self, is_removed: impl Fn(&ListedNode) -> bool, added: &[ListedNode]) -> Result<(), Failure> {
+        let file = self.0.join(NODES);
+        let before = read_if_present(&file)?.unwrap_or_default();
+        let mut missing = Vec::from_iter(added);
+        let mut after = String::new();
+        for line in before.lines() {
+            match parse_line(&file.display().to_string(), line)? {
+                Some(node) if is_removed(&node) => continue,
+                Some(node) => missing.retain(|added| added.url != node.url),
+                None => {}
+            }
+            after.extend([line, "\n"]);
+        }
+        after.extend(missing.iter().map(|node| format!("{} # {}\n", node.url, node.site)));
+        if after == before {
+            return Ok(());
+        }
+        files::create_folder(&self.0, 0o700)?;
+        files::replace(&file, &after, 0o644, None)
+    }
 }
 
 /// Returns `None` for a line without a URL. `place` names the line in errors.
@@ -92,18 +144,10 @@ fn parse_line(place: &str, line: &str) -> Result<Option<ListedNode>, Failure> {
     }
 }
 
-/// Reads a text file. Returns `None` if it is missing.
-pub fn read_if_present(file: &Path) -> Result<Option<String>, Failure> {
-    let failed = |reason: String| Failure::local(format!("cannot read {}: {reason}", file.display()));
-    match fs::read(file) {
-        Ok(bytes) => text::decode(bytes).map(Some).map_err(|error| failed(error.to_string())),
-        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(None),
-        Err(error) => Err(failed(error.to_string())),
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]
@@ -114,6 +158,8 @@ mod tests {
         fs::write(path.path().join(NODES), "# mine\n\nhttps://a:8200/ # eu\r\n b:8200\nhttps://a:8200\n").unwrap();
         let node = |url: &str, site: &str| ListedNode { url: url.to_owned(), site: site.to_owned() };
         assert_eq!(folder.nodes().unwrap(), [node("https://a:8200", "eu"), node("https://b:8200", "")]);
+        folder.update_nodes(|node| node.url.contains("//a"), &[node("https://b:8200", "us"), node("https://c:8200", "us")]).unwrap();
+        assert_eq!(fs::read_to_string(path.path().join(NODES)).unwrap(), "# mine\n\n b:8200\nhttps://c:8200 # us\n");
         fs::write(path.path().join(NODES), "https://a:8200\nftp://b\n").unwrap();
         assert!(folder.nodes().unwrap_err().text.starts_with("line 2 of "));
     }

@@ -33,7 +33,8 @@ pub fn settings(connection: &Connection, url: &str) -> Result<Option<ClientConfi
     tls::client_config(servers, identity, rustls::DEFAULT_VERSIONS).map(Some).map_err(failure)
 }
 
-fn authorities(connection: &Connection) -> Result<Vec<CertificateDer<'static>>, Failure> {
+/// Returns the authorities that `connection` trusts.
+pub fn authorities(connection: &Connection) -> Result<Vec<CertificateDer<'static>>, Failure> {
     if let Some(text) = &connection.ca_cert_text {
         return pem::certificates(text.as_bytes()).map_err(|error| Failure::local(format!("VAULT_CACERT_BYTES: {error}")));
     }

@@ -30,6 +30,7 @@ mod recover;
 mod replication;
 mod secrets;
 mod server;
+mod setup;
 mod shell;
 mod site;
 mod ssh;
@@ -41,6 +42,7 @@ pub use agent::FLAGS as AGENT_FLAGS;
 pub use kv::secret_path::find_mount as mount_of;
 pub use local::version_text;
 pub use server::FLAGS as SERVER_FLAGS;
+pub use setup::INCOMPLETE_CLUSTER_FILE;
 
 use super::command::Command;
 
@@ -91,6 +93,7 @@ pub const TABLES: &[&[Command]] = &[
     replication::COMMANDS,
     secrets::COMMANDS,
     server::COMMANDS,
+    setup::COMMANDS,
     shell::COMMANDS,
     site::COMMANDS,
     ssh::COMMANDS,

@@ -41,6 +41,10 @@ impl Sites {
         self.configured.iter().chain(self.learned.lock().iter()).cloned().collect()
     }
 
+    pub(crate) fn configured(&self) -> &[Arc<Site>] {
+        &self.configured
+    }
+
     pub(crate) fn has_choice(&self) -> bool {
         self.configured.len() > 1 || !self.learned.lock().is_empty()
     }

@@ -26,7 +26,7 @@ use evaluate::Evaluator;
 use requests::Runner;
 
 /// File in the data folder. Contains the reason why the cluster is incomplete.
-const MARKER: &str = "self-init-incomplete";
+const MARKER: &str = coffer_cli::INCOMPLETE_CLUSTER_FILE;
 
 /// Entries of the data folder that belong to a cluster.
 const CLUSTER_ENTRIES: [&str; 3] = ["state", "raft", "node-identity.json"];

@@ -60,6 +60,7 @@ mod runbooks;
 mod seal;
 mod self_init;
 mod set_snapshots;
+mod setup;
 mod site_addr;
 mod snapshots;
 mod staleness;

@@ -19,6 +19,7 @@ pub mod follow;
 pub mod hsm;
 pub mod jobs;
 pub mod load;
+pub mod machines;
 pub mod managed_keys;
 pub mod manual;
 pub mod migrate;

@@ -110,7 +110,7 @@ fn list(created: &Map<String, Value>, name: &str) -> Vec<String> {
     created.get(name).and_then(Value::as_array).map(|keys| keys.iter().map(go_text).collect()).unwrap_or_default()
 }
 
-fn machine_form(created: &Map<String, Value>, requested: &Map<String, Value>) -> Value {
+pub fn machine_form(created: &Map<String, Value>, requested: &Map<String, Value>) -> Value {
     let number = |name: &str| requested.get(name).cloned().unwrap_or_else(|| 0.into());
     json!({
         "unseal_keys_b64": list(created, "keys_base64"),

@@ -1,22 +1,118 @@
 //! `site`: operates the sites of a set. Not in Vault's client.
 
+mod invite;
+mod live_sites;
+mod protect;
+mod remove;
+mod renew;
+
+use serde_json::Value;
+
+pub use live_sites::REPLICATION_STATUS;
+
+use crate::args::Flag;
 use crate::command::{Command, OutputKind};
 use crate::failure::Outcome;
 use crate::invocation::Invocation;
 use crate::set_folder;
 
-pub const COMMANDS: &[Command] = &[Command {
-    name: "site nodes",
-    summary: "List the confirmed nodes of the set",
-    arguments: "",
-    examples: &["site nodes"],
-    flags: &[],
-    prints: OutputKind::Format,
-    run: nodes,
-}];
+const DRY_RUN: Flag = Flag::switch("dry-run", "Run all checks, and change nothing.");
+const TTL: Flag = Flag::time("ttl", "How long the invitation is valid, at most 168h. Default: 1h.");
+const OWN_CERTIFICATES: Flag = Flag::switch("own-certificates", "The nodes have certificates of your own authority, which -ca-cert names.");
+const FORCE: Flag = Flag::switch("force", "Confirm that a site which does not respond is stopped for good, or remove the last secondary.");
+
+pub const COMMANDS: &[Command] = &[
+    Command {
+        name: "site invite",
+        summary: "Print an invitation for the nodes of a site",
+        arguments: "SITE ADDRESS...",
+        examples: &["site invite us us1.example.com us2.example.com us3.example.com", "site invite -add eu 10.0.1.2 10.0.1.3"],
+        flags: &[Flag::switch("add", "Add the nodes to an existing site. Your token must be valid there."), TTL, OWN_CERTIFICATES, DRY_RUN],
+        prints: OutputKind::Format,
+        run: invite::run,
+    },
+    Command {
+        name: "site invite list",
+        summary: "List the invitations of all sites",
+        arguments: "",
+        examples: &["site invite list"],
+        flags: &[],
+        prints: OutputKind::Format,
+        run: invite::list,
+    },
+    Command {
+        name: "site invite revoke",
+        summary: "Revoke the invitation for a site",
+        arguments: "SITE",
+        examples: &["site invite revoke us"],
+        flags: &[],
+        prints: OutputKind::Format,
+        run: invite::revoke,
+    },
+    Command {
+        name: "site nodes",
+        summary: "List the confirmed nodes of the set",
+        arguments: "",
+        examples: &["site nodes"],
+        flags: &[],
+        prints: OutputKind::Format,
+        run: nodes,
+    },
+    Command {
+        name: "site protect",
+        summary: "Turn on synchronous replication, automatic failover, portable tokens and the history",
+        arguments: "",
+        examples: &["site protect -dry-run", "site protect -priority=us,ap", "site protect -witness=join-token"],
+        flags: &[
+            Flag::text("priority", "Ids of the preferred successors of the primary, the best one first, with commas between them."),
+            Flag::text("witness", "File with the join token of a witness. Required with two sites."),
+            Flag::time("retention", "How long changes can be undone. Default: the current time, or 72h."),
+            DRY_RUN,
+        ],
+        prints: OutputKind::Format,
+        run: protect::run,
+    },
+    Command {
+        name: "site remove",
+        summary: "Remove a secondary or a lost site from the set",
+        arguments: "SITE",
+        examples: &["site remove -dry-run ap", "site remove -force ap"],
+        flags: &[FORCE, DRY_RUN],
+        prints: OutputKind::Format,
+        run: remove::remove,
+    },
+    Command {
+        name: "site replace",
+        summary: "Remove a lost site, and print an invitation for new nodes under its name, by default at its addresses",
+        arguments: "SITE [ADDRESS...]",
+        examples: &["site replace -force eu", "site replace -force eu eu4.example.com eu5.example.com eu6.example.com"],
+        flags: &[FORCE, TTL, OWN_CERTIFICATES, DRY_RUN],
+        prints: OutputKind::Format,
+        run: remove::replace,
+    },
+    Command {
+        name: "site renew",
+        summary: "Print a new API certificate for a sealed node, without calling a server",
+        arguments: "ADDRESS FILE",
+        examples: &["site renew us1.example.com api.crt", "site renew us1.example.com -"],
+        flags: &[],
+        prints: OutputKind::Log,
+        run: renew::run,
+    },
+];
 
 fn nodes(run: &mut Invocation) -> Outcome {
     run.expect_args(0, 0)?;
     run.show_list("Nodes", &set_folder::nodes()?);
     Ok(0)
+}
+
+/// Returns the items of a JSON list; none for any other value.
+pub fn items(list: &Value) -> &[Value] {
+    list.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// Returns the texts in a JSON list.
+pub fn texts(list: &Value) -> Vec<String> {
+    items(list).iter().filter_map(Value::as_str).map(str::to_owned).collect()
 }

@@ -1,0 +1,299 @@
+//! `coffer setup` and `coffer site`, as an operator runs them. In the scripts, `$m0`, `$m1`, … are the addresses of machines.
+
+use std::fs;
+
+use tempfile::TempDir;
+
+use crate::support::TIMEOUT;
+use crate::support::machines::{Machine, ssh_function};
+use crate::support::manual::{bash, shows};
+use coffer_authority::{Authority, NODE_LIFE, NodeCertificate};
+use coffer_testkit::wait_until;
+use coffer_types::{Clock as _, Secret, SystemClock, Timestamp};
+
+const FUNCTIONS: &str = r#"
+join() { ssh $1 sudo coffer setup -join=- -address=$1 -timeout=2m "${@:3}" <$2; }
+unseal() { coffer operator unseal -address=$1 "$(sed -n 's/^Unseal Key 1: //p' keys)"; }
+login() { sed -n 's/^Password of admin: //p' keys | coffer login -method=userpass "$@" username=admin; }
+"#;
+const STATIC_SEAL: &str = "seal \"static\" {\n  current_key_id = \"one\"\n  current_key = \"file://KEY_FILE\"\n}\n";
+
+struct Operator {
+    machines: Vec<Machine>,
+    home: TempDir,
+}
+
+impl Operator {
+    fn new(machines: usize) -> Self {
+        let home = tempfile::tempdir().unwrap();
+        let key_file = home.path().join("seal.key");
+        fs::write(&key_file, "5a".repeat(32)).unwrap();
+        fs::write(home.path().join("seal.hcl"), STATIC_SEAL.replace("KEY_FILE", &key_file.display().to_string())).unwrap();
+        Self { machines: Vec::from_iter((0..machines).map(|_| Machine::new(home.path()))), home }
+    }
+
+    /// Sets up `$m0` as the site `eu`, and logs in.
+    fn with_first_node(machines: usize, flags: &str) -> Self {
+        let operator = Self::new(machines);
+        operator.run(&format!(
+            "ssh $m0 sudo coffer setup -site=eu -address=$m0 -admin=admin -key-shares=1 {flags} >keys
+             mv $d0/.config . && login"
+        ));
+        operator
+    }
+
+    fn attempt(&self, commands: &str) -> (bool, String) {
+        let variable =
+            |(number, machine): (usize, &Machine)| format!("m{number}={} d{number}={}\n", machine.address, machine.folder.display());
+        let variables: String = self.machines.iter().enumerate().map(variable).collect();
+        let script = format!("exec 2>&1\nset -eo pipefail\n{}{FUNCTIONS}{variables}{commands}", ssh_function(self.home.path()));
+        let result = bash(self.home.path(), &script);
+        (result.status.success(), String::from_utf8_lossy(&result.stdout).into_owned())
+    }
+
+    #[track_caller]
+    fn run(&self, commands: &str) -> String {
+        let (is_success, output) = self.attempt(commands);
+        assert!(is_success, "{commands}\n{output}");
+        output
+    }
+
+    #[track_caller]
+    fn prints(&self, commands: &str, expected: &str) {
+        let output = self.run(commands);
+        assert!(shows(&output, expected), "{commands}\nexpected: {expected}\n{output}");
+    }
+
+    #[track_caller]
+    fn fails(&self, commands: &str, expected: &str) {
+        let (is_success, output) = self.attempt(commands);
+        assert!(!is_success && shows(&output, expected), "{commands}\nexpected: {expected}\n{output}");
+    }
+
+    #[track_caller]
+    fn eventually(&self, commands: &str, expected: &str) {
+        let mut output = String::new();
+        let result = coffer_testkit::wait_for(commands, TIMEOUT, || {
+            output = self.attempt(commands).1;
+            shows(&output, expected).then_some(())
+        });
+        assert!(result.is_ok(), "{commands}\nexpected: {expected}\n{output}");
+    }
+
+    #[track_caller]
+    fn check_untouched(&self, machine: usize) {
+        self.run(&format!(
+            "test ! -e $d{machine}/data; cmp $d{machine}/etc/coffer.hcl {}/deploy/package/coffer.hcl",
+            coffer_testkit::checkout().display()
+        ));
+    }
+}
+
+#[test]
+fn nodes_with_auto_unseal_may_all_start_at_once() {
+    let operator = Operator::with_first_node(4, "-include=seal.hcl");
+    operator.prints("cat keys", "Recovery Key 1: … Initial Root Token:");
+    operator.run(
+        "coffer site invite us $m1 $m2 $m3 >us
+         for machine in $m1 $m2 $m3; do join $machine us -include=seal.hcl & pids+=($!); done
+         for pid in ${pids[@]}; do wait $pid; done",
+    );
+    operator.prints("coffer site invite list", "us eu … none");
+    operator
+        .eventually("login -address=$m2; coffer operator raft list-peers -address=$m2 | grep -c true | sed 's/^/voters: /'", "voters: 3");
+    operator.prints("join $m1 us -include=seal.hcl", "is a node of the site \"us\"");
+    for machine in 1..4 {
+        operator.run(&format!("ssh $m{machine} sudo systemctl restart coffer"));
+    }
+    operator.eventually("coffer read -address=$m3 -field=state sys/replication/performance/status", "stream-wals");
+}
+
+#[test]
+fn an_invalid_invitation_names_its_cause_and_changes_nothing() {
+    let operator = Operator::with_first_node(4, "");
+    operator.run("coffer site invite -ttl=1s old $m3 >old; coffer site invite us $m1 >replaced; coffer site invite us $m1 >us");
+    operator.fails("head -c 500 us >short; join $m1 short", "cut short");
+    operator.fails("join $m1 keys", "no invitation");
+    operator.fails("join $m1 replaced", "was replaced by a later one");
+    operator.fails("join $m2 us", "the invitation does not name");
+    operator.fails("sleep 1; join $m3 old", "has expired");
+    operator.fails("coffer site invite eu $m2", "The name \"eu\" is taken");
+    operator.fails("coffer site invite ap $m1", "is taken by a node of another site");
+    operator.fails("coffer site invite ap $m2 $m2", "named twice");
+    operator.fails("VAULT_TOKEN=$(coffer token create -policy=default -field=token) coffer site invite ap $m2", "permission denied");
+    operator.prints("coffer site invite -dry-run us $m2; join $m1 us -dry-run", "dry run … cluster_name = \"us\"");
+    operator.run("coffer site invite revoke old; coffer site invite ap $m2 >ap; coffer site invite revoke ap");
+    operator.fails("join $m2 ap", "was revoked");
+    assert_eq!(operator.run("coffer site nodes -format=json | grep -c https").trim(), "2");
+    (1..4).for_each(|machine| operator.check_untouched(machine));
+
+    operator.fails("mkdir $d1/data; touch $d1/data/vault.db; join $m1 us", "this machine has data: … \"vault.db\"");
+    operator
+        .fails("rm -r $d1/data; cp $d1/etc/coffer.hcl sample; echo 'ui = false' >>$d1/etc/coffer.hcl; join $m1 us", "has a configuration");
+    operator.run("cp sample $d1/etc/coffer.hcl; join $m1 us");
+    operator.fails("coffer site invite us $m2", "The name \"us\" is taken");
+    operator.fails("ssh $m2 sudo coffer setup -join=@us -address=$m1", "another program listens");
+    operator.fails("ssh $m1 sudo systemctl stop coffer; ssh $m2 sudo coffer setup -join=@us -address=$m1", "the invitation is spent");
+    operator.fails("ssh $m0 sudo coffer setup -site=eu -address=$m0", "set up already");
+    operator.check_untouched(2);
+
+    operator.run(
+        "ssh $m2 sudo coffer setup -site=other -address=$m2 -key-shares=1 >other.keys
+         COFFER_SET=$d2/.config/coffer/set VAULT_TOKEN=$(sed -n 's/^Initial Root Token: //p' other.keys) coffer site invite us $m1 >foreign",
+    );
+    operator.fails("join $m1 foreign", "the invitation is of another set");
+    operator.fails("COFFER_SET=$d2/.config/coffer/set coffer site invite -address=$m0 ap $m3", "failed to verify certificate");
+}
+
+/// The rules that the server enforces for callers other than `coffer setup`.
+#[test]
+fn only_the_first_node_gets_an_activation_token_and_only_in_time() {
+    let operator = Operator::with_first_node(3, "");
+    operator.run(
+        "coffer site invite ap $m1 >ap; join $m1 ap; coffer read -field=cluster_id sys/replication/performance/status >set
+         coffer write -field=secret sys/sites/invitations/us addresses=us1,us2 >secret
+         coffer write -field=secret sys/sites/invitations/old addresses=old1 ttl=1s >old
+         login -address=$m1
+         coffer write -address=$m1 -f -field=secondary_public_key sys/replication/performance/secondary/generate-public-key >key",
+    );
+    let redeem = |fields: &str| format!("VAULT_TOKEN=none coffer write -address=$m0 sys/sites/redeem/us set=@set secret=@secret {fields}");
+    operator.prints(&redeem("address=us1 claim=a secondary_public_key=@key"), "coffer-key-1.");
+    operator.fails(&redeem("address=us2 claim=b secondary_public_key=@key"), "only the first node");
+    operator.fails(&redeem("address=us1 claim=b secondary_public_key=@key"), "is spent");
+    operator.fails(&redeem("address=us1 claim=a").replace("@secret", "@old"), "is unknown");
+    operator.fails(&redeem("address=us1 claim=a").replace("@set", "other"), "of another set");
+    operator.fails("sleep 1; coffer write sys/sites/redeem/old set=@set secret=@old address=old1 claim=a", "has expired");
+
+    operator.run("login; coffer write sys/replication/performance/primary/revoke-secondary id=us");
+    operator.fails(&redeem("address=us1 claim=a secondary_public_key=@key"), "has activated the site");
+    operator.run(
+        r#"coffer policy write no-sudo - <<<'path "*" { capabilities = ["create", "read", "update", "list"] }'
+           coffer token create -policy=no-sudo -field=token >token"#,
+    );
+    operator.fails("VAULT_TOKEN=$(cat token) coffer write sys/sites/invitations/sa addresses=$m2", "permission denied");
+}
+
+#[test]
+fn an_interrupted_activation_discards_only_its_own_cluster() {
+    let operator = Operator::with_first_node(3, "");
+    operator.run("coffer site invite us $m1 $m2 >us; coffer site invite list");
+    operator.fails("START=false join $m1 us", "The server has not started");
+    // The primary is lost after the node has its certificate, so the activation fails with an initialized node.
+    operator.fails("START=\"sh $MACHINES/unit $d0 stop; sh $MACHINES/unit $d1 restart\" join $m1 us", "No node of the cluster");
+    operator.prints("coffer operator init -status -address=$m1", "is initialized");
+    operator.run("ssh $m0 sudo systemctl restart coffer");
+    operator.eventually("unseal $m0; coffer token lookup", "admin");
+    operator.fails("join $m2 us -timeout=1s", "until the first node has copied the data: … is not activated");
+    operator.prints("join $m1 us", "Discarding the empty cluster … is a node of the site");
+
+    // An interruption just before the end leaves an activated node.
+    operator.run("login -address=$m1; coffer secrets enable -address=$m1 -local kv; coffer write -address=$m1 kv/a b=retained");
+    operator
+        .prints("sed -i s/done/initializing/ $d1/data/setup.json; ssh $m1 sudo systemctl stop coffer; join $m1 us", "once you unseal it");
+    operator.eventually("unseal $m1; coffer read -address=$m1 kv/a", "retained");
+    operator.prints("join $m2 us", "once you unseal it");
+    operator.eventually("unseal $m2; coffer read -address=$m2 kv/a", "retained");
+}
+
+#[test]
+fn a_cluster_that_an_operator_has_initialized_is_never_discarded() {
+    let operator = Operator::new(1);
+    let setup = "ssh $m0 sudo coffer setup -site=eu -address=$m0";
+    operator.fails(&format!("START=\"sh $MACHINES/unit $d0 restart; false\" {setup}"), "The server has not started");
+    operator.eventually("mv -n $d0/.config . || true; coffer operator init -key-shares=1 -key-threshold=1 | tee keys", "Unseal Key");
+    operator.fails(&format!("cp -r .config $d0; {setup}"), "this machine has data");
+    operator.prints("unseal $m0", "Sealed false");
+}
+
+#[test]
+fn nodes_renew_their_certificates_and_the_operator_renews_an_expired_one() {
+    let operator = Operator::with_first_node(2, "");
+    operator.run("coffer site invite us $m1 >us; join $m1 us");
+    let read = |name: &str| fs::read_to_string(operator.home.path().join(".config/coffer/set").join(name)).unwrap();
+    let root = Authority::from_pem(read("ca.crt"), Secret::new(read("ca.key"))).unwrap();
+    let file = |machine: usize| operator.machines[machine].folder.join("data/api.crt");
+    let certificate = |machine: usize| NodeCertificate::parse(&fs::read_to_string(file(machine)).unwrap()).unwrap();
+    let restart_aged = |machine: usize, secs: u64| {
+        let current = certificate(machine);
+        let issued = Timestamp::from_secs(SystemClock.now().secs() - secs);
+        fs::write(file(machine), root.issue(&current.host, &current.public_key, issued).unwrap()).unwrap();
+        operator.run(&format!("ssh $m{machine} sudo systemctl restart coffer"));
+    };
+    for machine in 0..2 {
+        restart_aged(machine, NODE_LIFE.0 / 2);
+        operator.eventually(&format!("unseal $m{machine}"), "Sealed false");
+        wait_until("the node renews its certificate", TIMEOUT, || operator.machines[machine].log().contains("renewed the API certificate"));
+        assert!(!certificate(machine).needs_renewal(SystemClock.now()));
+        operator.prints(&format!("coffer status -address=$m{machine}"), "Sealed false");
+    }
+
+    restart_aged(1, NODE_LIFE.0 + 60);
+    operator.eventually("unseal $m1", "certificate expired");
+    operator.fails("coffer site renew 127.0.0.2 $d1/data/api.crt", "is not among the nodes");
+    operator.run("coffer site renew $m1 - <$d1/data/api.crt >new.crt; cp new.crt $d1/data/api.crt; ssh $m1 sudo systemctl restart coffer");
+    operator.eventually("unseal $m1", "Sealed false");
+}
+
+#[test]
+fn operators_keep_their_own_authority() {
+    let operator = Operator::new(2);
+    let root = Authority::generate_root(SystemClock.now()).unwrap();
+    let key = coffer_authority::generate_key().unwrap();
+    let certificate = root.issue("127.0.0.1", &coffer_authority::public_key_of(&key).unwrap(), SystemClock.now()).unwrap();
+    for (name, text) in [("ca.pem", root.certificate()), ("tls.key", key.expose()), ("tls.crt", &certificate)] {
+        fs::write(operator.home.path().join(name), text).unwrap();
+    }
+    let flags = "-tls-cert-file=tls.crt -tls-key-file=tls.key";
+    operator.run(&format!(
+        "ssh $m0 sudo coffer setup -site=eu -address=$m0 -admin=admin {flags} -tls-ca-file=ca.pem >keys; mv $d0/.config .; login"
+    ));
+    operator.fails("coffer site invite us $m1", "use -own-certificates");
+    operator.fails("coffer site invite -own-certificates us $m1 >us; join $m1 us", "use -tls-cert-file");
+    operator.prints(&format!("join $m1 us {flags}; test ! -e $d1/data/api.crt"), "is a node of the site");
+}
+
+mod alone {
+    use super::*;
+    use crate::support::manual::page_blocks;
+
+    #[test]
+    fn a_lost_primary_is_replaced_and_a_site_removed_without_a_trace() {
+        let operator = Operator::with_first_node(5, "");
+        operator.fails("coffer site protect", "Only one site has all data");
+        operator.fails("coffer site invite us $m1 >us; join $m1 us; coffer site protect", "Two sites … -witness");
+        operator.run("coffer site invite ap $m2 >ap; join $m2 ap");
+        operator.prints(
+            "coffer site protect -dry-run; coffer read -field=durability sys/replication/config",
+            "sync-strict … ms … dry run. async",
+        );
+        operator.prints("coffer site protect -priority=us,ap; login", "Success! The set survives");
+        operator.fails("coffer site remove eu", "is the primary");
+        operator.fails("coffer site remove ap", "Automatic failover needs 3 voters");
+        operator.fails("coffer site remove -force nowhere", "The set has no site");
+        operator.fails("coffer site replace -force ap $m3", "responds");
+
+        operator.run("ssh $m0 sudo systemctl stop coffer");
+        let untold = "coffer read -address=$m1 -format=json sys/metrics | grep -A3 untold_primaries | grep Value";
+        operator.eventually(untold, "\"Value\": 1");
+        operator.fails("coffer site replace eu", "use -force");
+        let runbook = page_blocks("runbooks/replace-site", &[("10.0.1.4 10.0.1.5 10.0.1.6", "$m3")]);
+        operator.run(&runbook[0]);
+        operator.run("sed -n 's/^Unseal Key 1: //p' keys | coffer operator unseal -all");
+        operator
+            .eventually("coffer replication topology", "Automatic failover: ready … Voters: ap (candidate), eu (candidate), us Portable");
+        operator.eventually(untold, "\"Value\": 0");
+        assert!(!operator.run("coffer site nodes").contains(&operator.machines[0].address));
+
+        operator.run("coffer site invite sa $m4 >sa; join $m4 sa");
+        operator.eventually("coffer replication topology", "sa (candidate)");
+        operator.prints("coffer site remove ap; coffer read -field=failover_priority sys/replication/config", "is removed … [us]");
+        operator.eventually(
+            "coffer replication topology -address=$m1",
+            "failover: ready … Voters: eu (candidate), sa (candidate), us Portable",
+        );
+        let remains =
+            operator.run("coffer site nodes; coffer site invite list; coffer read -address=$m1 sys/replication/performance/status");
+        assert!([0, 2].iter().all(|former| !remains.contains(&operator.machines[*former].address)), "{remains}");
+        assert!(!remains.contains("replaced_primaries"), "{remains}");
+    }
+}

@@ -1,0 +1,89 @@
+//! Machines for `coffer setup`: a folder, a pair of ports on loopback, and a thread that restarts the server on request.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use coffer_testkit::cluster::{Process, program};
+use coffer_testkit::{WithoutCloud, free_ports};
+
+/// `ssh ADDRESS sudo COMMAND`, for machines in `$MACHINES`. Adds the flags to `coffer setup` that replace the package's paths and unit.
+const SSH: &str = r#"ssh() {
+  local machine=$MACHINES/${1##*:}
+  [[ -d $machine && $2 == sudo ]] || { echo "ssh: unexpected arguments: $*" >&2; return 255; }
+  shift 2
+  set -- "${@//\/var\/lib\/coffer/$machine/data}"
+  set -- "${@/#\/root/$machine}"
+  case "$1 $2" in
+    "coffer setup") HOME=$machine "$@" -config=$machine/etc/coffer.hcl -data=$machine/data -exec="${START:-sh $MACHINES/unit $machine restart}" ;;
+    "systemctl stop") sh $MACHINES/unit $machine stop ;;
+    "systemctl restart")
+      sh $MACHINES/unit $machine restart
+      for _ in {1..600}; do (: <>/dev/tcp/127.0.0.1/${machine##*/}) 2>/dev/null && return; sleep 0.1; done
+      return 1 ;;
+    *) "$@" ;;
+  esac
+}
+"#;
+/// Passes a request to the machine's thread, and waits until it has run.
+const UNIT: &str = r#"touch "$1/$2"; while [ -e "$1/$2" ]; do sleep 0.05; done"#;
+
+pub struct Machine {
+    /// `127.0.0.1:PORT`.
+    pub address: String,
+    pub folder: PathBuf,
+    server: Arc<Mutex<Process>>,
+}
+
+/// Returns Bash code that defines `ssh` for the machines in `folder`.
+pub fn ssh_function(folder: &Path) -> String {
+    format!("MACHINES={}\n{SSH}", folder.join("machines").display())
+}
+
+impl Machine {
+    /// Creates a machine that has the package, and has never run a server.
+    pub fn new(folder: &Path) -> Self {
+        let port = free_ports();
+        let machines = folder.join("machines");
+        let folder = machines.join(port.to_string());
+        fs::create_dir_all(folder.join("etc")).unwrap();
+        fs::copy("deploy/package/coffer.hcl", folder.join("etc/coffer.hcl")).unwrap();
+        fs::write(machines.join("unit"), UNIT).unwrap();
+        let server = Arc::new(Mutex::new(Process::new(folder.join("server.log"))));
+        let (weak, home) = (Arc::downgrade(&server), folder.clone());
+        thread::spawn(move || {
+            while let Some(server) = weak.upgrade() {
+                serve_request(&mut server.lock(), &home);
+                drop(server);
+                thread::sleep(Duration::from_millis(50));
+            }
+        });
+        Self { address: format!("127.0.0.1:{port}"), folder, server }
+    }
+
+    pub fn log(&self) -> String {
+        fs::read_to_string(self.folder.join("server.log")).unwrap_or_default()
+    }
+}
+
+impl Drop for Machine {
+    fn drop(&mut self) {
+        self.server.lock().kill();
+    }
+}
+
+/// Kills the server, as a crash of the machine would.
+fn serve_request(server: &mut Process, folder: &Path) {
+    for request in ["stop", "restart"].into_iter().filter(|request| folder.join(request).exists()) {
+        server.kill();
+        if request == "restart" {
+            let mut command = server.command(&program());
+            server.start(command.without_cloud().arg("server").arg(format!("-config={}", folder.join("etc/coffer.hcl").display())));
+        }
+        fs::remove_file(folder.join(request)).unwrap();
+    }
+}
