@@ -1,20 +1,19 @@
 //! Follows the tutorials, and compares each output with the `text` block after its commands, in which `…` stands for any text.
 //!
-//! A machine is a folder and a pair of ports on loopback. `apt`, `sudo` and `systemctl` are simulated.
+//! A machine is a folder and a pair of ports on loopback. `ssh`, `sudo` and `systemctl` are simulated.
 
 use std::fs;
-use std::net::TcpStream;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use crate::support::machines::{Machine, ssh_function};
 use crate::support::manual::{bash, shows};
-use coffer_testkit::cluster::{Node, Process, program};
+use coffer_testkit::cluster::{Process, program};
 use coffer_testkit::{WithoutCloud, free_ports, require_programs, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 struct Block {
-    language: String,
     code: String,
     expected_output: String,
 }
@@ -26,7 +25,7 @@ fn blocks(name: &str) -> Vec<Block> {
         match fenced.split_once('\n').unwrap() {
             ("mermaid", _) => {}
             ("text", output) => output.clone_into(&mut blocks.last_mut().unwrap().expected_output),
-            (language, code) => blocks.push(Block { language: language.to_owned(), code: code.to_owned(), expected_output: String::new() }),
+            (_, code) => blocks.push(Block { code: code.to_owned(), expected_output: String::new() }),
         }
     }
     assert!(blocks.iter().any(|block| !block.expected_output.is_empty()), "{name} shows no output");
@@ -68,64 +67,31 @@ fn an_application_reads_its_first_secret() {
     }
 }
 
-/// Runs a command that the page shows with the name of a machine.
-fn run_on(machine: &mut Node, home: &Path, command: &str) {
-    match command.strip_prefix("sudo ").unwrap() {
-        "apt install ./coffer_*.deb" | "systemctl enable coffer" => {}
-        "systemctl restart coffer" => {
-            machine.spawn();
-            wait_until("the node listens", TIMEOUT, || TcpStream::connect(("127.0.0.1", machine.port)).is_ok());
-        }
-        "systemctl stop coffer" => machine.kill(),
-        other => {
-            assert!(other.starts_with("install "), "{other}");
-            run(home, &other.replace(" -g coffer", " ").replace("install ", "install -D "), "");
-        }
-    }
-}
-
 mod alone {
     use super::*;
 
     #[test]
     fn three_sites_survive_the_loss_of_one() {
-        require_programs("openssl", ["openssl"]);
         let folder = tempfile::tempdir().unwrap();
         let home = folder.path();
-        let mut machines = ["eu", "us", "ap"].map(|name| Node::new(home, name, name, free_ports(), &[]));
-        let ports = machines.each_ref().map(|machine| machine.port);
+        let hosts = (1..=3).flat_map(|site| (1..=3).map(move |node| format!("10.0.{site}.{node}")));
+        let machines = Vec::from_iter(hosts.map(|host| (host, Machine::new(home))));
         let localize = |text: &str| {
-            let mut text = text.to_owned();
-            for (number, port) in (1..).zip(ports) {
-                text = text.replace(&format!("10.0.{number}.1:8200"), &format!("127.0.0.1:{port}"));
-                text = text.replace(&format!("10.0.{number}.1"), "127.0.0.1");
-            }
+            let text = machines.iter().fold(text.to_owned(), |text, (host, machine)| text.replace(host, &machine.address));
             assert!(!text.contains("10.0."), "only loopback addresses may remain: {text}");
             text
         };
-        // The page has the files of `eu`.
-        let for_machine = |text: &str, machine: &Node| {
-            let address = format!("127.0.0.1:{}", machine.port);
-            text.replace("eu", &machine.name)
-                .replace("0.0.0.0:8200", &address)
-                .replace("10.0.1.1:8200", &address)
-                .replace("10.0.1.1:8201", &format!("127.0.0.1:{}", machine.port + 1))
-                .replace("/etc/coffer", &format!("{}-etc", machine.folder().display()))
-                .replace("/var/lib/coffer", &machine.folder().display().to_string())
-        };
         for block in blocks("three-sites") {
-            if block.language == "hcl" {
-                machines.iter().for_each(|machine| fs::write(machine.config(), for_machine(&block.code, machine)).unwrap());
-            } else if block.code.contains("$ sudo ") {
-                for (target, command) in block.code.lines().map(|line| line.split_once("$ ").unwrap()) {
-                    for machine in machines.iter_mut().filter(|machine| target == "each" || target == machine.name) {
-                        let command = for_machine(command, machine);
-                        run_on(machine, home, &command);
-                    }
-                }
-            } else {
-                run(home, &localize(&block.code).replace("/etc/coffer", "$HOME/$site-etc"), &localize(&block.expected_output));
-            }
+            run(home, &format!("{}{}", ssh_function(home), localize(&block.code)), &localize(&block.expected_output));
         }
+    }
+
+    /// A loop counts once for each of its hosts.
+    #[test]
+    fn sixteen_commands_lead_to_a_protected_set() {
+        let code: String = blocks("three-sites").into_iter().map(|block| block.code).collect();
+        let before_protect = code.lines().take_while(|line| !line.contains("site protect"));
+        let count = |line: &str| if line.starts_with("for ") { line.matches("10.0.").count() } else { 1 };
+        assert_eq!(before_protect.map(count).sum::<usize>() + 1, 16);
     }
 }
