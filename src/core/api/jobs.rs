@@ -77,6 +77,7 @@ fn describe(call: &Call<'_>, id: &str, job: &Job) -> Value {
         "failures": job.failures,
         "error": job.error,
         "start_time": Timestamp(job.started_ms).rfc3339(),
+        "started_by": job.spec.started_by,
         "update_time": Timestamp(job.updated_ms).rfc3339(),
     })
 }
@@ -98,7 +99,7 @@ fn read(api: &JobsApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineEr
 
 fn retry(api: &JobsApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let job = api.find_incomplete(call, txn)?;
-    api.jobs.submit(txn, &job.spec)?;
+    api.jobs.submit(txn, &job.spec.started_by(call.caller))?;
     Ok(Reply::empty())
 }
 

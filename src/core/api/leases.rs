@@ -171,7 +171,7 @@ impl LeasesApi {
 
     async fn run_job(&self, call: &Call<'_>, kind: fn(String) -> JobKind) -> Result<(), EngineError> {
         let Some(path) = self.prefix(call)? else { return Ok(()) };
-        let spec = JobSpec { kind: kind(path.clone()), namespace: call.mount.namespace.id.clone(), path };
+        let spec = JobSpec::new(kind(path.clone()), call.mount.namespace.id.clone(), path).started_by(call.caller);
         self.leases.run_job(&self.jobs, &spec).await
     }
 }

@@ -314,18 +314,18 @@ impl MountsApi {
         at.check_unprotected(&row)?;
         // Revoking the caller's token now would interrupt the request. The cleanup then revokes all tokens of the mount.
         if !self.leases.is_revoked_with_mount(txn, call.caller, &row.uuid)? {
-            self.revoke_leases(&at, scope, JobKind::DisableMount { mount_id: row.uuid.clone() }).await?;
+            self.revoke_leases(call, &at, scope, JobKind::DisableMount { mount_id: row.uuid.clone() }).await?;
         }
         at.disable(txn, scope, row)?;
         Ok(Reply::empty())
     }
 
     /// Revokes the leases of the mount `at` in a job. A secondary revokes those of a shared mount when the change is replicated.
-    pub(super) async fn revoke_leases(&self, at: &MountPath<'_>, scope: Scope, kind: JobKind) -> Result<(), EngineError> {
+    pub(super) async fn revoke_leases(&self, call: &Call<'_>, at: &MountPath<'_>, scope: Scope, kind: JobKind) -> Result<(), EngineError> {
         if !self.context.store.capabilities().may_write(scope) {
             return Ok(());
         }
-        self.leases.run_job(&self.jobs, &JobSpec { kind, namespace: at.namespace.id.clone(), path: at.complete() }).await
+        self.leases.run_job(&self.jobs, &JobSpec::new(kind, at.namespace.id.clone(), at.complete()).started_by(call.caller)).await
     }
 }
 

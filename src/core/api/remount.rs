@@ -117,7 +117,7 @@ impl RemountApi {
         }
         deletion_protection::check_location(to.namespace, scope, &row)?;
         let job = JobKind::MoveMount { mount_id: row.uuid.clone(), to_namespace: to.namespace.id.clone(), to: to.complete() };
-        self.0.revoke_leases(&from, scope, job).await?;
+        self.0.revoke_leases(call, &from, scope, job).await?;
         from.move_to(txn, &to, scope, &row)?;
         let id = uuid::Uuid::new_v4().to_string();
         let shown = |path: &str| call.mount.namespace.relative(path).to_owned();

@@ -4,6 +4,7 @@
 
 mod active_node_service;
 mod byte_cache;
+mod caller_name;
 mod change_log;
 pub mod cluster_identity;
 mod combining;
@@ -32,6 +33,7 @@ mod row_value;
 
 pub use active_node_service::{ActiveNodeService, BackgroundTask, LoopService, StartError};
 pub use byte_cache::{ByteCache, scale_byte_caches, text_bytes};
+pub use caller_name::caller_name;
 pub use change_log::ChangeLog;
 pub use coffer_barrier::Placement;
 pub use coffer_raft::CommitError;

@@ -4,6 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde::{Deserialize, Serialize};
 
+use crate::base::caller_name;
+use coffer_sdk::Caller;
 use coffer_types::NamespaceId;
 
 const ID_CHARS: usize = 20;
@@ -107,6 +109,22 @@ pub struct JobSpec {
     pub namespace: NamespaceId,
     /// Complete path of the target; empty if it is unknown.
     pub path: String,
+    /// Name of the caller that has submitted the job; empty if the server has.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub started_by: String,
+}
+
+impl JobSpec {
+    /// Creates a job that the server submits by itself.
+    pub fn new(kind: JobKind, namespace: NamespaceId, path: String) -> Self {
+        Self { kind, namespace, path, started_by: String::new() }
+    }
+
+    /// Records that `caller` submits the job.
+    #[must_use]
+    pub fn started_by(self, caller: &Caller) -> Self {
+        Self { started_by: caller_name(caller), ..self }
+    }
 }
 
 /// Row of a job.

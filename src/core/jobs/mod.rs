@@ -90,14 +90,15 @@ impl JobStore {
         let row = keys::job(&spec.kind.job_id());
         let existing: Option<Job> = txn.get_json(&row)?;
         let now_ms = self.ctx.now().0;
+        let active = existing.as_ref().filter(|job| job.state.is_active());
         let job = Job {
-            spec: spec.clone(),
+            spec: JobSpec { started_by: active.map_or(spec, |job| &job.spec).started_by.clone(), ..spec.clone() },
             state: JobState::Running,
             submissions: existing.as_ref().map_or(1, |job| job.submissions + 1),
             failures: 0,
             error: String::new(),
             progress: Progress::default(),
-            started_ms: existing.filter(|job| job.state.is_active()).map_or(now_ms, |job| job.started_ms),
+            started_ms: active.map_or(now_ms, |job| job.started_ms),
             updated_ms: now_ms,
         };
         txn.put_json(row, &job);

@@ -43,7 +43,7 @@ impl Fixture {
         let (results, receiver) = mpsc::channel(1);
         let runner = JobRunner::new(jobs.clone(), Arc::new(ScriptedExecutor(Mutex::new(receiver))));
         runner.start().await.unwrap();
-        Self { node, jobs, runner, results, spec: JobSpec { kind, namespace: NamespaceId::ROOT, path: "db/".to_owned() } }
+        Self { node, jobs, runner, results, spec: JobSpec::new(kind, NamespaceId::ROOT, "db/".to_owned()) }
     }
 
     async fn disabling(request_secs: u64) -> Self {

@@ -147,7 +147,7 @@ impl Search {
         let submitted = ctx.write(|txn| {
             if digest.is_some() && txn.get_json(&keys::swept_epochs())? != digest {
                 txn.put_json(keys::swept_epochs(), &digest);
-                jobs.submit(txn, &JobSpec { kind: JobKind::RevokeEntities, namespace: NamespaceId::ROOT, path: "identity/".to_owned() })?;
+                jobs.submit(txn, &JobSpec::new(JobKind::RevokeEntities, NamespaceId::ROOT, "identity/".to_owned()))?;
             }
             Ok(())
         });
@@ -157,7 +157,7 @@ impl Search {
     }
 
     fn add(&mut self, kind: JobKind, namespace: NamespaceId, path: String) {
-        self.unsubmitted.insert(kind.job_id(), JobSpec { kind, namespace, path });
+        self.unsubmitted.insert(kind.job_id(), JobSpec::new(kind, namespace, path));
     }
 
     fn find_retired_mounts(&mut self, router: &Router) -> Result<(), EngineError> {

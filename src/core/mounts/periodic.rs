@@ -94,7 +94,7 @@ impl PeriodicRun<'_> {
                 return Ok(step);
             }
         }
-        jobs.submit_cleanup(&JobSpec { kind, namespace: mount.namespace.id.clone(), path: mount.path.clone() }).await?;
+        jobs.submit_cleanup(&JobSpec::new(kind, mount.namespace.id.clone(), mount.path.clone())).await?;
         Ok(Step::HasMore)
     }
 

@@ -78,7 +78,7 @@ async fn begin_report(reporter: &Reporter, jobs: &JobStore, mounted: &MountedEng
     }
     let state = reporter.publish_report(mounted).await?;
     if state == ReportState::HasMore {
-        jobs.submit_cleanup(&JobSpec { kind, namespace: mount.namespace.id.clone(), path: mount.path.clone() }).await?;
+        jobs.submit_cleanup(&JobSpec::new(kind, mount.namespace.id.clone(), mount.path.clone())).await?;
     }
     Ok(state)
 }

@@ -3,7 +3,7 @@
 use super::Stages;
 use super::retries::{Attempt, Failure};
 use crate::base::row_locks::RowLockGuard;
-use crate::base::{CommitError, RequestError, Response, WriteError, portable};
+use crate::base::{CommitError, RequestError, Response, WriteError, caller_name, portable};
 use crate::pipeline::prepare::AuthorizedRequest;
 use coffer_barrier::{Author, PORTABLE_ROWS, Txn};
 use coffer_chaos::failpoint;
@@ -88,10 +88,9 @@ fn is_of_other_sites(error: &WriteError) -> bool {
 }
 
 fn author_of(caller: &Caller) -> Author {
-    const NAME_CHARS_MAX: usize = 128;
     Author {
         accessor: caller.accessor.as_ref().map(|accessor| accessor.as_str().to_owned()).unwrap_or_default(),
         entity_id: caller.entity_id.clone(),
-        display_name: caller.display_name.chars().take(NAME_CHARS_MAX).collect(),
+        display_name: caller_name(caller),
     }
 }
