@@ -21,6 +21,8 @@ pub struct ActionForm {
     pub title: String,
     /// Description or warning above the fields.
     pub about: String,
+    /// Sentence of the preview. `{name}` is a member of the response to the dry run.
+    pub outcome: String,
     /// Sentence about the result. `{name}` is the value of a field. Empty: a sentence about the API path.
     pub done: String,
     /// Next step, shown with the response.
@@ -142,6 +144,13 @@ impl ActionForm {
         }
     }
 
+    /// Returns the stored fields that the user has changed, each with its label, its former text and its new text.
+    fn changes<'f>(&'f self, ctx: &'f PageContext<'_>) -> impl Iterator<Item = (&'f str, &'f str, &'f str)> {
+        let stored = self.inputs.iter().filter(|input| input.is_stored && input.kind != input::InputKind::Secret);
+        let texts = stored.map(|input| (input.label.as_ref(), ctx.form.text(&format!("was~{}", input.name)), ctx.form.text(&input.name)));
+        texts.filter(|(_, before, after)| before != after)
+    }
+
     /// Renders the preview of a request, with a button that confirms it.
     fn preview(&self, ctx: &PageContext<'_>, response: &Value) -> Screen {
         let mut data = data_of(response.clone());
@@ -152,11 +161,16 @@ impl ActionForm {
             .collect();
         let is_ready = data.get("ready").and_then(Value::as_bool).unwrap_or(true);
         let warnings = warnings(response);
+        let fill =
+            |text: String, (name, value): (&String, &Value)| text.replace(&format!("{{{name}}}"), value.as_str().unwrap_or_default());
+        let outcome = data.iter().fold(self.outcome.clone(), fill);
         let body = html! {
             section.card.form {
+                @if !outcome.is_empty() { h2 { (outcome) } }
                 @if !self.about.is_empty() { p.lead { (self.about) } }
                 (parts::notice(if self.is_danger { StatusStyle::Bad } else { StatusStyle::Busy }, html! {
                     strong { "Preview of the changes" }
+                    @for (label, before, after) in self.changes(ctx) { p { (label) ": " (before) " → " strong { (after) } } }
                     @if warnings.is_empty() { p { "There are no warnings." } }
                     @else { ul { @for text in &warnings { li { (text) } } } }
                 }))

@@ -14,6 +14,8 @@ pub enum NavSection {
     Access,
     /// Policies.
     Policies,
+    /// Changes, and their undo.
+    History,
     /// Wrapping, hashes, random bytes.
     Tools,
     /// The sites of a replication set.

@@ -284,7 +284,10 @@ fn html_in_names_and_values_is_escaped() {
         "cluster",
         "cluster/restore",
         "replication",
-        "replication/switch",
+        "replication/sites",
+        "status",
+        "do/switchover",
+        "do/set-settings",
         &format!("replication/filter?id={IN_URL}"),
         "namespaces/",
         &format!("secrets/?namespace={IN_URL}"),
@@ -633,7 +636,7 @@ fn replication_has_the_words_of_the_page_and_names_its_kind() {
     assert!(preview.contains(concat!("API version 2.0.1; this node runs Coffer ", env!("CARGO_PKG_VERSION"))), "{preview}");
     node.answers.insert("sys/replication/dr/primary/enable".to_owned(), json!({ "warnings": warnings }));
     let done = node.ask("POST", "/ui/do/dr-enable-primary", &headers, "~sure=yes");
-    let message = super::browser::in_query("This cluster is a DR primary now. Another warning.");
+    let message = super::browser::in_query("This site is a DR primary now. Another warning.");
     assert!(
         header(&done, "set-cookie").is_some_and(|cookie| cookie.contains(&format!("={message};"))),
         "{:?}",
@@ -647,7 +650,7 @@ fn replication_has_the_words_of_the_page_and_names_its_kind() {
             [
                 "<h1>Performance Secondary",
                 "<strong>Disaster recovery",
-                "\"button\" href=\"/ui/do/dr-enable-primary\">Make this cluster a DR primary",
+                "\"button\" href=\"/ui/do/dr-enable-primary\">Make this site a DR primary",
             ],
         ),
         ("disabled", "secondary", ["<h1>DR Secondary", "<strong>DR Secondary", "Promote this DR secondary"]),
@@ -658,6 +661,38 @@ fn replication_has_the_words_of_the_page_and_names_its_kind() {
         }
         let page = text(&node.ask("GET", "/ui/replication", &headers, ""));
         assert!(expected.iter().all(|text| page.contains(text)), "{performance} {dr}: {page}");
+    }
+}
+
+#[test]
+fn only_a_current_report_without_problems_makes_the_light_green() {
+    let mut node = FakeNode::new();
+    let cookie = node.signed_in();
+    for kind in ["performance", "dr"] {
+        node.answers.insert(format!("sys/replication/{kind}/status"), json!({ "data": { "mode": "disabled" } }));
+    }
+    let now_ms = node.now().0;
+    let report = |severity: &str, now_ms: u64| {
+        let finding =
+            json!({ "name": "a", "severity": severity, "message": HOSTILE, "advice": format!("`{HOSTILE}`"), "runbook": HOSTILE });
+        let site = json!({ "id": HOSTILE, "state": "primary", "api_address": "javascript:1", "nodes": [{ "name": HOSTILE }] });
+        json!({ "data": { "severity": severity, "survives": HOSTILE, "findings": [finding], "now_ms": now_ms, "sites": [site] } })
+    };
+    for (response, light) in [
+        (report("notice", now_ms), "good"),
+        (report("warning", now_ms), "busy"),
+        (report("critical", now_ms), "bad"),
+        (report("notice", now_ms - 600_000), "plain"),
+        (report("of a later release", now_ms), "plain"),
+        (json!({}), "plain"),
+    ] {
+        node.answers.insert("sys/health/report".to_owned(), response);
+        for path in ["/ui/secrets/", "/ui/status", "/ui/replication/sites"] {
+            let page = text(&node.ask("GET", path, &[("cookie", &cookie)], ""));
+            assert!(page.contains(&format!("<summary><span class=\"light {light}\">")), "{path} {light}: {page}");
+            assert_eq!(page.matches("role=\"alert\"").count(), usize::from(light == "bad"), "{path}: {page}");
+            assert!(!page.contains("<script>") && !page.contains("javascript:"), "{path}: {page}");
+        }
     }
 }
 

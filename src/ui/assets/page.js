@@ -128,6 +128,14 @@ const patch = (parent, next) => {
   });
 };
 
+// The status light follows a part that shows the health report.
+const setLight = (style, word) => {
+  const summary = document.querySelector(".status summary");
+  if (!summary) return;
+  summary.querySelector(".light").className = `light ${style}`;
+  summary.querySelector(".unseen").textContent = ` (${word})`;
+};
+
 // Refreshes a part while the page is visible and the focus is elsewhere.
 const keepLive = (part) => {
   const hasFocus = () => part.contains(document.activeElement) && document.activeElement !== document.body;
@@ -141,8 +149,10 @@ const keepLive = (part) => {
         if (!hasFocus()) patch(part, next);
         all(".scroll", part).forEach((table, at) => (table.scrollLeft = scrolled[at] ?? 0));
         part.classList.remove("stale");
+        for (const { dataset } of all("[data-light]", part)) setLight(dataset.light, dataset.word);
       } catch {
         part.classList.add("stale");
+        if (part.querySelector("[data-light]")) setLight("plain", "unknown");
       }
     }
     setTimeout(refresh, part.dataset.every * 1000);

@@ -1,5 +1,6 @@
 //! Page layout: navigation bar, `Status` menu, heading and footer around a screen.
 
+use coffer_health::{Report, Severity};
 use maud::{DOCTYPE, Markup, html};
 use percent_encoding::percent_decode_str;
 
@@ -9,6 +10,7 @@ use crate::call::ApiCall;
 use crate::page_context::{NavSection, PageContext, PathCapabilities, Screen, ScreenOutcome};
 use crate::parts::{self, Icon, StatusStyle, icon};
 use crate::screens::replication::{ReplicationStatus, sites};
+use crate::screens::{health, history};
 
 /// API path whose capabilities decide whether the navigation shows the policies.
 const POLICIES: &str = "sys/policies/acl/";
@@ -27,8 +29,17 @@ pub struct FrameData {
     pub replication: ReplicationStatus,
     /// Status of DR replication for the `Status` menu.
     pub dr: ReplicationStatus,
+    /// Health of the set; `None` if it is unknown.
+    pub health: Option<Report>,
     /// Names of the namespaces below the one of the page that the user may use.
     pub namespaces: Vec<String>,
+}
+
+impl FrameData {
+    /// Reports whether the worst link of this site, in one type of replication, has this style. That needs no permission.
+    fn has_link(&self, style: StatusStyle) -> bool {
+        [&self.replication, &self.dr].iter().any(|status| !status.0.is_empty() && status.tone() == style)
+    }
 }
 
 /// Loads the data from the API. Returns the default if there is no screen.
@@ -37,10 +48,18 @@ pub async fn load_frame_data(ctx: &PageContext<'_>, outcome: &ScreenOutcome) -> 
     if ctx.seal["sealed"] != false || !matches!(outcome, ScreenOutcome::Screen(screen) if screen.status < 500) {
         return FrameData::default();
     }
-    let paths = [POLICIES, AUTH, AUDIT, PLUGINS, NODES, ENABLE, sites::TOPOLOGY];
+    let paths = [POLICIES, AUTH, AUDIT, PLUGINS, NODES, ENABLE, health::REPORT, history::HISTORY];
     let (rights, replication, dr, namespaces) =
         futures::join!(ctx.rights(&paths), ReplicationStatus::read(ctx), ReplicationStatus::of_type(ctx, true), namespaces(ctx));
-    FrameData { rights, replication, dr, namespaces }
+    let mut data = FrameData { rights, replication, dr, health: None, namespaces };
+    if data.rights.may("read", health::REPORT) {
+        data.health = health::cached(ctx).await;
+    }
+    // A link has failed since the cached report, which therefore lacks the cause.
+    if data.has_link(StatusStyle::Bad) && data.health.as_ref().is_some_and(|report| report.severity < Severity::Warning) {
+        data.health = health::collect(ctx).await.ok();
+    }
+    data
 }
 
 async fn namespaces(ctx: &PageContext<'_>) -> Vec<String> {
@@ -52,7 +71,7 @@ async fn namespaces(ctx: &PageContext<'_>) -> Vec<String> {
 
 /// Notice on all pages after a move from another server.
 const HELD: &str =
-    "This cluster is held after a move or a restore: it revokes no leases and rotates no credentials. coffer status shows how to end that.";
+    "This site is held after a move or a restore: it revokes no leases and rotates no credentials. coffer status shows how to end that.";
 
 /// Renders the complete page.
 pub fn render_page(ctx: &PageContext<'_>, screen: Screen, around: &FrameData) -> Markup {
@@ -85,13 +104,13 @@ pub fn render_page(ctx: &PageContext<'_>, screen: Screen, around: &FrameData) ->
                     div.heading { h1 { (screen.title) } div.actions { (screen.actions) } }
                     div #said aria-live="polite" { @if let Some(message) = message { (parts::notice(StatusStyle::Good, html! { (message) })) } }
                     @if ctx.session.is_some() && ctx.seal["held"] == true { (parts::notice(StatusStyle::Busy, html! { (HELD) })) }
+                    (alarm(ctx, around))
                     (screen.body)
                     (parts::commands(&calls))
                 }
                 footer {
                     @let site = around.replication.site_name(cluster);
-                    @if site != cluster { span { "Site " strong { (site) } } }
-                    @if !cluster.is_empty() { span { "Cluster " strong { (cluster) } } }
+                    @if !site.is_empty() { span { "Site " strong { (site) } } }
                     @if ctx.seal["version"].as_str().is_some_and(|version| !version.is_empty()) {
                         span { "Coffer " (coffer_types::release()) }
                     }
@@ -102,17 +121,41 @@ pub fn render_page(ctx: &PageContext<'_>, screen: Screen, around: &FrameData) ->
     }
 }
 
+/// Renders the first critical finding, except on the screens that begin with it anyway.
+fn alarm(ctx: &PageContext<'_>, around: &FrameData) -> Markup {
+    let has_headline = [health::ADDRESS, sites::ADDRESS].iter().any(|address| address.strip_prefix("/ui/") == Some(&ctx.path));
+    let finding = around.health.iter().flat_map(Report::problems).find(|finding| finding.severity == Severity::Critical);
+    html! {
+        @if let Some(finding) = finding.filter(|_| !has_headline) {
+            (parts::notice(StatusStyle::Bad, html! { (health::explain(finding)) p { a href=(health::ADDRESS) { "All findings" } } }))
+        }
+    }
+}
+
+/// Returns the style of the status light, and its meaning. Only a current report can make the light green.
+fn light(around: &FrameData) -> (StatusStyle, &'static str) {
+    let severity = match around.health.as_ref().map(|report| report.severity) {
+        Some(severity) if severity >= Severity::Warning => severity,
+        _ if around.has_link(StatusStyle::Bad) => Severity::Critical,
+        _ if around.has_link(StatusStyle::Busy) => Severity::Warning,
+        Some(severity) => severity,
+        None => return (StatusStyle::Plain, "unknown"),
+    };
+    (health::style_of(severity), health::word_of(severity))
+}
+
 fn bar(ctx: &PageContext<'_>, screen: &Screen, around: &FrameData) -> Markup {
     let rights = &around.rights;
     let is_replicated = !around.replication.is_alone() || around.dr.is_primary();
-    let has_topology = is_replicated && rights.may("read", sites::TOPOLOGY);
-    let sites_address = if has_topology { sites::ADDRESS } else { "/ui/replication" };
+    let has_sites = is_replicated && rights.may("read", health::REPORT);
+    let sites_address = if has_sites { sites::ADDRESS } else { "/ui/replication" };
     let areas = [
         (NavSection::Secrets, "Secrets", "/ui/secrets/", true),
         (NavSection::Access, "Access", "/ui/access/", true),
         (NavSection::Policies, "Policies", "/ui/policies/", rights.may("list", POLICIES)),
+        (NavSection::History, "History", history::ADDRESS, rights.may("read", history::HISTORY)),
         (NavSection::Tools, "Tools", "/ui/tools/", true),
-        (NavSection::Sites, "Sites", sites_address, has_topology || rights.may_write(ENABLE)),
+        (NavSection::Sites, "Sites", sites_address, has_sites || rights.may_write(ENABLE)),
     ];
     html! {
         header.bar {
@@ -148,19 +191,21 @@ fn bar(ctx: &PageContext<'_>, screen: &Screen, around: &FrameData) -> Markup {
 /// Renders the `Status` menu, whose items the guide refers to.
 fn status_menu(ctx: &PageContext<'_>, around: &FrameData) -> Markup {
     let (replication, rights) = (&around.replication, &around.rights);
-    // The light shows DR replication if it is the only kind in use, or if it needs attention.
-    let has_dr = around.dr.is_primary() || around.dr.is_secondary();
-    let light = if has_dr && (replication.is_alone() || around.dr.tone() == StatusStyle::Bad) { &around.dr } else { replication };
+    let (style, word) = light(around);
     html! {
         details.menu.status {
-            summary { span.light.(light.tone().class()) {} "Status" span.unseen { " (" (light.word()) ")" } }
+            summary { span.light.(style.class()) {} "Status" span.unseen { " (" (word) ")" } }
             div.panel {
+                @if rights.may("read", health::REPORT) {
+                    @let summary = around.health.as_ref().map(|report| report.problems().next().map_or(&report.survives, |finding| &finding.message));
+                    a href=(health::ADDRESS) { strong { "Health" } span { (summary.map_or("unknown", String::as_str)) } }
+                }
                 h2 { "Replication" }
                 a href="/ui/replication" { strong { (replication.name()) } span { (replication.summary()) } }
-                @if replication.is_alone() && rights.may_write(ENABLE) { a href="/ui/do/enable-primary" { strong { "Enable" } span { "Make this cluster a performance primary" } } }
+                @if replication.is_alone() && rights.may_write(ENABLE) { a href="/ui/do/enable-primary" { strong { "Enable" } span { "Make this site a performance primary" } } }
                 a href="/ui/replication" { strong { (around.dr.dr_name()) } span { (around.dr.summary()) } }
                 h2 { "Server" }
-                a href="/ui/cluster" { strong { "Unsealed" } span { "Seal and key shares of " (ctx.cluster()) } }
+                a href="/ui/cluster" { strong { "Unsealed" } span { "Seal and key shares of " (replication.site_name(ctx.cluster())) } }
                 @if rights.may("read", NODES) { a href="/ui/cluster#nodes" { strong { "Raft storage" } span { "Nodes and snapshots" } } }
                 @if rights.may("read", AUDIT) { a href="/ui/audit" { strong { "Audit devices" } span { "Who did what" } } }
                 @if rights.may("read", PLUGINS) { a href="/ui/plugins" { strong { "Plugins" } span { "External engines and their state" } } }

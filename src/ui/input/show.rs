@@ -35,7 +35,10 @@ fn field(input: &Input, sent: Option<&FormData>, is_marked: bool) -> Markup {
                 InputKind::Number => { input type="text" inputmode="numeric" id=(id) name=(name) value=(text) required[required] aria-describedby=[described] autocomplete="off"; }
                 InputKind::Flag => {
                     select id=(id) name=(name) aria-describedby=[described] {
-                        @for (value, shown) in [("", "default"), ("yes", "yes"), ("no", "no")] { option value=(value) selected[value == text] { (shown) } }
+                        @for (value, shown) in [("", "default"), ("yes", "yes"), ("no", "no")] {
+                            // A stored flag has no default to which it could return.
+                            @if before.is_none() || !value.is_empty() { option value=(value) selected[value == text] { (shown) } }
+                        }
                     }
                 }
                 InputKind::Choice(choices) => {

@@ -18,7 +18,6 @@ pub fn tabs(current: &str) -> Markup {
         ("Tokens", "/ui/tokens/"),
         ("Leases", "/ui/leases/"),
         ("Jobs", "/ui/jobs/"),
-        ("History", "/ui/history/"),
         ("Approvals", "/ui/approvals/"),
         ("Namespaces", "/ui/namespaces/"),
     ];

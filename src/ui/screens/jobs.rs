@@ -34,7 +34,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         }
         response => {
             let rows: Vec<_> = response?["data"]["key_info"].as_object().into_iter().flatten().map(|(_, job)| row(job, &rights)).collect();
-            parts::table("Jobs", &["Path", "Type", "State", "Progress", "Actions"], &rows)
+            parts::table("Jobs", &["Path", "Type", "Started", "State", "Progress", "Actions"], &rows)
         }
     };
     if ctx.query.has("part") {
@@ -58,6 +58,7 @@ fn row(job: &Value, rights: &PathCapabilities) -> Vec<Markup> {
     vec![
         html! { (text("path")) },
         html! { (text("type")) },
+        html! { (parts::moment(text("start_time"))) @if !text("started_by").is_empty() { div { "by " (text("started_by")) } } },
         html! { (parts::badge(style, state)) " " (text("error")) },
         html! { progress value=(done) max=(total.max(1)) aria-label="Progress" {} div { (done) " of " (total) } },
         html! { form.actions method="post" {

@@ -8,7 +8,8 @@ mod authorize;
 mod cluster;
 mod engine;
 mod first_run;
-mod history;
+pub mod health;
+pub mod history;
 mod identity;
 mod jobs;
 mod kv;
@@ -98,6 +99,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         "replication" => replication::filter::show(ctx).await,
         "leases" => leases::show(ctx, rest).await,
         "history" => history::show(ctx).await,
+        "status" => health::show(ctx).await,
         "jobs" => jobs::show(ctx).await,
         "policies" => policies::show(ctx, rest).await,
         "tools" => tools::show(ctx).await,

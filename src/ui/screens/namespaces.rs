@@ -50,7 +50,7 @@ fn record(name: &str, about: &Value, rights: &PathCapabilities) -> Record {
     let (name, path) = (name.trim_end_matches('/'), about["path"].as_str().unwrap_or_default());
     let is_locked = about["locked"] == true;
     let to = url("/ui/secrets/", &[(namespace::PARAMETER, namespace::name(path))]);
-    let link = html! { a.name href=(to) { (icon(Icon::Folder)) (name) } @if is_locked { " " (parts::badge(StatusStyle::Bad, "locked")) } };
+    let link = html! { a.name href=(to) { (icon(Icon::Folder)) (name) } @if is_locked { " " (parts::badge(StatusStyle::Bad, "locked")) } @if about["deletion_protection"] == true { " " (parts::badge(StatusStyle::Plain, "protected")) } };
     let metadata = about["custom_metadata"].as_object().into_iter().flatten();
     let metadata: Vec<String> = metadata.map(|(name, value)| format!("{name}={}", value.as_str().unwrap_or_default())).collect();
     let action = |id: &str, text: &str| -> Markup {
@@ -60,6 +60,7 @@ fn record(name: &str, about: &Value, rights: &PathCapabilities) -> Record {
     let actions = html! {
         @if is_locked && rights.may_write(UNLOCK) { (action("unlock", "Unlock")) }
         @if !is_locked && rights.may_write(UNLOCK) { (action("lock", "Lock")) }
+        @if rights.may("patch", &format!("{API}new")) { (action("protect", "Protect")) }
         @if rights.may("delete", &format!("{API}new")) { (action("delete", "Delete")) }
     };
     Record { cells: vec![Cell { text: name.to_owned(), content: link }, Cell::text(metadata.join(", "))], actions }

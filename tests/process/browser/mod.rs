@@ -9,5 +9,5 @@ mod plugins {
 mod postgres {
     mod jobs;
 }
-mod site_switch;
+mod sites;
 mod task_pages;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::support::browser::Browser;
-use crate::support::page::{first_run, picture, sign_in};
+use crate::support::page::{approle_logins, first_run, log_in, picture, sign_in};
 use coffer_testkit::cluster::Node;
 use coffer_testkit::{free_ports, wait_until};
 
@@ -61,7 +61,7 @@ fn the_replication_guide_works_in_a_browser() {
 
     browser.press("Status");
     browser.press("Performance");
-    browser.press("Make this cluster a performance primary");
+    browser.press("Make this site a performance primary");
     browser.press("Enable");
     browser.sees("Performance Primary");
     browser.press("Add a performance secondary");
@@ -80,7 +80,7 @@ fn the_replication_guide_works_in_a_browser() {
     browser.press("Preview changes");
     browser.sees("The call itself wipes all that this cluster holds: 1 secrets engines");
     browser.is_accessible();
-    browser.press("Wipe this cluster and follow the primary");
+    browser.press("Wipe this site and follow the primary");
     wait_until("the secondary serves", Duration::from_secs(60), || secondary.health() == 200);
 
     // Last step of the guide.
@@ -335,7 +335,7 @@ fn entities_second_factors_and_deleted_secrets_are_managed_in_a_browser() {
         format!("do/reset-factor?entity_id={ann}"),
     ];
     let others = "access/ namespaces/ do/create-namespace entities/ groups/ factors/ do/create-factor do/create-rule do/own-factor tokens/ leases/ policies/ \
-                  policies/superuser tools/ do/wrap replication replication/switch cluster cluster/restore rekey generate-root audit \
+                  policies/superuser tools/ do/wrap replication replication/sites status history/ do/set-settings do/schedule-snapshots cluster cluster/restore rekey generate-root audit \
                   do/enable-audit you secrets/ secrets/kv-v2/ secrets/kv-v2/app secrets/kv-v2/app?versions secrets/kv-v2/?new \
                   secrets/kv-v2/app?compare&from=1&to=1 secrets/totp/ nowhere sign-in?with=oidc sign-in?with=userpass";
     for path in people.iter().map(String::as_str).chain(others.split(' ')) {
@@ -354,7 +354,7 @@ fn an_accident_is_undone_in_a_browser() {
     let (root, _) = first_run(&browser, &node);
     node.put_ok("sys/mounts/kv", &root, &json!({"type": "kv"}));
     node.put_ok("kv/db", &root, &json!({"v": "hunter2"}));
-    for button in ["Access", "History", "Keep 72 hours"] {
+    for button in ["History", "Keep 72 hours"] {
         browser.press(button);
     }
     browser.sees("No changes");
@@ -377,5 +377,69 @@ fn an_accident_is_undone_in_a_browser() {
     browser.sees("Result of the undo");
     for path in ["kv/db", "kv/other"] {
         assert_eq!(node.get(path, &root).unwrap().1["data"]["v"], "hunter2");
+    }
+}
+
+#[test]
+fn the_history_begins_with_the_newest_changes_and_names_each_role() {
+    let browser = Browser::start();
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = Node::new(folder.path(), "history", "history-0", free_ports(), &[]);
+    node.start();
+    let (root, _) = first_run(&browser, &node);
+    node.put_ok("sys/mounts/kv", &root, &json!({"type": "kv"}));
+    let [billing, cleanup] = approle_logins(&node, &root, ["billing", "cleanup"]).map(|login| log_in(&node, &login));
+    node.put_ok("sys/config/history", &root, &json!({"retention": "1h"}));
+    node.put_ok("kv/oldest", &root, &json!({"v": "1"}));
+    // More changes than two responses of the API contain.
+    std::thread::scope(|scope| {
+        for writer in 0..8 {
+            let (node, billing) = (&node, &billing);
+            scope.spawn(move || (0..260).for_each(|n| drop(node.put_ok(&format!("kv/bills/{writer}-{n}"), billing, &json!({"v": "1"})))));
+        }
+    });
+    node.must("DELETE", "kv/bills/0-0", &cleanup, &json!({})).unwrap();
+
+    browser.press("History");
+    browser.sees("approle-billing");
+    let callers = browser.script("return [...document.querySelectorAll('.caller h2 a')].map((name) => name.textContent)");
+    assert_eq!(callers, json!(["approle-cleanup", "approle-billing"]));
+    browser.is_accessible();
+    picture(&browser, "history");
+    let mut rows = 0;
+    loop {
+        rows += browser.script("return document.querySelectorAll('.caller tbody tr').length").as_u64().unwrap();
+        let earlier = browser.script("return [...document.links].find((link) => link.textContent === 'Earlier changes')?.href");
+        let Some(address) = earlier.as_str() else { break };
+        browser.open(address);
+    }
+    assert_eq!(rows, 1 + 8 * 260 + 1, "each change is on one page");
+
+    browser.open(&format!("http://127.0.0.1:{}/ui/secrets/kv/oldest", node.port));
+    browser.press("History of kv/oldest");
+    browser.sees("1 change");
+    assert!(!browser.text().contains("kv/bills"));
+}
+
+#[test]
+fn deletion_protection_is_set_in_a_browser() {
+    let browser = Browser::start();
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = Node::new(folder.path(), "protect", "protect-0", free_ports(), &[]);
+    node.start();
+    let (root, _) = first_run(&browser, &node);
+    node.put_ok("sys/mounts/kv", &root, &json!({"type": "kv"}));
+    node.put_ok("sys/namespaces/team", &root, &json!({}));
+    browser.open(&format!("http://127.0.0.1:{}/ui/do/tune-mounts?path=kv", node.port));
+    browser.choose("Deletion protection", "yes");
+    browser.press("Save");
+    browser.sees("The settings of kv/ are saved.");
+    for button in ["Access", "Namespaces", "Protect team", "Save"] {
+        browser.press(button);
+    }
+    browser.sees("The deletion protection of team is saved.");
+    for path in ["sys/mounts/kv", "sys/namespaces/team"] {
+        let error = node.must("DELETE", path, &root, &json!({})).unwrap_err();
+        assert!(error.to_string().contains("protection"), "{error}");
     }
 }

@@ -2,7 +2,10 @@
 
 use std::path::PathBuf;
 
+use serde_json::{Value, json};
+
 use super::browser::Browser;
+use super::sync_replication::put_eventually;
 use coffer_testkit::cluster::Node;
 
 /// Saves a screenshot, if the user has set a folder for them.
@@ -51,4 +54,25 @@ pub fn sign_in(browser: &Browser, node: &Node, name: &str) {
     browser.fill("Username", name);
     browser.fill("Password", "changeme");
     browser.press("Sign in");
+}
+
+/// Creates AppRoles that may write everywhere, and returns the bodies of their logins.
+pub fn approle_logins<const N: usize>(node: &Node, root: &str, roles: [&str; N]) -> [Value; N] {
+    node.put_ok("sys/auth/approle", root, &json!({"type": "approle"}));
+    node.put_ok("sys/policies/acl/writer", root, &json!({"policy": r#"path "*" { capabilities = ["create", "update", "delete"] }"#}));
+    roles.map(|role| {
+        node.put_ok(&format!("auth/approle/role/{role}"), root, &json!({"role_id": role, "token_policies": "writer"}));
+        let secret = node.put_ok(&format!("auth/approle/role/{role}/secret-id"), root, &json!({}));
+        json!({"role_id": role, "secret_id": secret["data"]["secret_id"]})
+    })
+}
+
+/// Logs in with an AppRole, and returns the token.
+pub fn log_in(node: &Node, login: &Value) -> String {
+    put_eventually(node, "", "auth/approle/login", login)["auth"]["client_token"].as_str().unwrap().to_owned()
+}
+
+/// Returns the style of the status light.
+pub fn light(browser: &Browser) -> String {
+    browser.script("return document.querySelector('.status .light').classList[1]").as_str().unwrap().to_owned()
 }

@@ -6,6 +6,7 @@ mod namespaces;
 mod plugins;
 mod replication;
 mod server;
+mod set;
 
 use crate::action_form::ActionForm;
 use crate::input::{Input, InputKind};
@@ -16,6 +17,7 @@ pub fn post(area: NavSection, title: &str, base: &str, button: &str, back: (&str
     ActionForm {
         title: title.to_owned(),
         about: String::new(),
+        outcome: String::new(),
         done: String::new(),
         next: String::new(),
         area,
@@ -36,6 +38,10 @@ pub fn post(area: NavSection, title: &str, base: &str, button: &str, back: (&str
 impl ActionForm {
     pub fn about(mut self, text: &str) -> Self {
         text.clone_into(&mut self.about);
+        self
+    }
+    pub fn outcome(mut self, text: &str) -> Self {
+        text.clone_into(&mut self.outcome);
         self
     }
     pub fn done(mut self, text: &str) -> Self {
@@ -92,7 +98,10 @@ pub async fn find(id: &str, ctx: &PageContext<'_>) -> Option<ActionForm> {
         _ => match server::tool(id).or_else(|| server::access(id)).or_else(|| server::nodes(id)).or_else(|| replication::find(id)) {
             Some(act) if act.base.starts_with("sys/replication/") => replication::complete(id, act, ctx).await,
             Some(act) => act,
-            None => identity::find(id, ctx).await?,
+            None => match set::find(id, ctx).await {
+                Some(act) => act,
+                None => identity::find(id, ctx).await?,
+            },
         },
     };
     for input in act.inputs.iter_mut().filter(|input| !input.is_stored) {

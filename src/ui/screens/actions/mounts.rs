@@ -104,7 +104,7 @@ pub async fn find(what: &str, is_auth: bool, ctx: &PageContext<'_>) -> Option<Ac
                 Input::new("type", "Type", choices(&kinds)).required(),
                 path.value(default_path(ctx.query.text("type"))).help("Path of the mount, such as the name of your team."),
                 Input::new("description", "Description", Line),
-                Input::new("local", "Local to this cluster", Flag).rare().help("The mount is not replicated to other clusters."),
+                Input::new("local", "Local to this site", Flag).rare().help("The mount is not replicated to other sites."),
                 Input::new("plugin_version", "Version of an external plugin", Line).rare(),
                 Input::new("config.default_lease_ttl", "Default lease TTL", Duration).rare(),
                 Input::new("config.max_lease_ttl", "Maximum lease TTL", Duration).rare(),
@@ -126,6 +126,7 @@ pub async fn find(what: &str, is_auth: bool, ctx: &PageContext<'_>) -> Option<Ac
                 input("description", "Description", Line),
                 input("default_lease_ttl", "Default lease TTL", Duration).help("In seconds, or a duration such as 12h."),
                 input("max_lease_ttl", "Maximum lease TTL", Duration),
+                input("deletion_protection", "Deletion protection", Flag).help("The mount can't be disabled. Turning this off needs sudo."),
                 input("listing_visibility", "Listed on the sign-in page", visibility).rare(),
             ];
             post(area, &format!("Configure {name}/"), base, "Save", back, inputs)

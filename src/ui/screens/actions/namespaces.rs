@@ -35,6 +35,14 @@ pub fn find(id: &str, query: &FormData) -> Option<ActionForm> {
                 .deletes(name)
                 .quiet()
         }
+        "protect-namespace" => {
+            let protection = Input::new("deletion_protection", "Deletion protection", Flag).required().value("yes");
+            let form = form("Protect a namespace", "sys/namespaces/", "Save", vec![path(), protection])
+                .about("A protected namespace can't be deleted. Turning the protection off needs sudo.")
+                .done("The deletion protection of {path} is saved.")
+                .quiet();
+            ActionForm { method: "PATCH", ..form }
+        }
         "lock-namespace" => form("Lock a namespace", "sys/namespaces/api-lock/lock/", "Lock", vec![path()])
             .about("Rejects all requests to the namespace and to those below until it is unlocked.")
             .next("The key unlocks the namespace again.")

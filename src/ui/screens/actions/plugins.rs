@@ -34,7 +34,7 @@ pub fn find(what: &str, query: &FormData) -> Option<ActionForm> {
             .deletes(query.text("name")),
         "pin" => form("Pin", "pins", vec![version.required()]).done("The version is pinned. Reload {name} to run it."),
         "unpin" => ActionForm { method: "DELETE", ..form("Unpin", "pins", Vec::new()).done("The plugin {name} is no longer pinned.") },
-        "reload" => form("Reload", "reload", vec![Input::new("scope", "Clusters", choices(&[("", "this one"), ("global", "all")]))])
+        "reload" => form("Reload", "reload", vec![Input::new("scope", "Sites", choices(&[("", "this one"), ("global", "all")]))])
             .about("Restarts the plugin for all of its mounts.")
             .done("The plugin {name} is reloaded."),
         _ => return None,

@@ -1,12 +1,11 @@
-//! Forms that change the cluster's replication role. Changes that cannot be undone show a preview first.
+//! Forms that change the site's replication role. Changes that cannot be undone show a preview first.
 
-use super::post;
+use super::{choices, post};
 use crate::action_form::ActionForm;
-use crate::browser::url;
 use crate::input::Input;
 use crate::input::InputKind::{Duration, Flag, Line, Secret};
 use crate::page_context::{NavSection, PageContext};
-use crate::screens::replication::{DR, ReplicationStatus, SWITCH, kind_name, takes_dr_token};
+use crate::screens::replication::{DR, ReplicationStatus, kind_name, sites, takes_dr_token};
 
 /// Field of the token that authorizes calls on a DR secondary.
 const DR_TOKEN: &str = "dr_operation_token";
@@ -34,27 +33,24 @@ pub fn find(id: &str) -> Option<ActionForm> {
         vec![
             Input::new("token", "Activation token", Secret)
                 .required()
-                .help(named("Created on the primary: Status, Replication, Add a {kind} secondary.")),
+                .help(named("Created on the primary: Sites, Manage this site, Add a {kind} secondary.")),
             Input::new("primary_api_addr", "Primary API address", Line)
                 .rare()
-                .help("Required if this cluster cannot use the address in the token."),
+                .help("Required if this site cannot use the address in the token."),
             Input::new("ca_file", "CA file", Line)
                 .rare()
                 .help("File on this server. Required if the server does not trust the issuer of the primary's certificate."),
         ]
     };
     Some(match id {
-        "enable-primary" => form(
-            ["Make this cluster a {kind} primary", "This cluster is a {kind} primary now."],
-            "primary/enable",
-            "Enable",
-            vec![address()],
-        )
-        .about(about(
-            "Secondaries can then replicate its shared data. Its clients are not affected.",
-            "DR secondaries can then copy all its data. Its clients are not affected.",
-        ))
-        .with_dry_run(),
+        "enable-primary" => {
+            form(["Make this site a {kind} primary", "This site is a {kind} primary now."], "primary/enable", "Enable", vec![address()])
+                .about(about(
+                    "Secondaries can then replicate its shared data. Its clients are not affected.",
+                    "DR secondaries can then copy all its data. Its clients are not affected.",
+                ))
+                .with_dry_run()
+        }
         "add-secondary" => form(
             ["Add a {kind} secondary", ""],
             "primary/secondary-token",
@@ -64,10 +60,10 @@ pub fn find(id: &str) -> Option<ActionForm> {
                 Input::new("ttl", "The token is valid for", Duration).value("30m"),
             ],
         )
-        .about("Creates a one-time token that activates the other cluster.")
+        .about("Creates a one-time token that activates the other site.")
         .next(about(
-            "Enter the token in the other cluster's web interface: Status, Performance, Become a performance secondary.",
-            "Enter the token in the other cluster's web interface: Status, Disaster recovery, Become a DR secondary.",
+            "Enter the token in the other site's web interface: Status, Performance, Become a performance secondary.",
+            "Enter the token in the other site's web interface: Status, Disaster recovery, Become a DR secondary.",
         )),
         "revoke-secondary" => form(
             ["Revoke a {kind} secondary", "The {kind} secondary {id} is revoked."],
@@ -85,13 +81,13 @@ pub fn find(id: &str) -> Option<ActionForm> {
         "activate-secondary" => {
             let mut inputs = to_primary();
             inputs.push(Input::new("skip_snapshot", "Don't save a snapshot of the current data", Flag).rare());
-            form(["Become a {kind} secondary", "This cluster is a {kind} secondary now."], "secondary/enable", "Wipe this cluster and follow the primary", inputs)
-                .about("Replaces all data of this cluster with the primary's: secrets, users, tokens, policies. The next page lists what is deleted, and checks the connection to the primary. Nothing is changed before you confirm.")
+            form(["Become a {kind} secondary", "This site is a {kind} secondary now."], "secondary/enable", "Wipe this site and follow the primary", inputs)
+                .about("Replaces all data of this site with the primary's: secrets, users, tokens, policies. The next page lists what is deleted, and checks the connection to the primary. Nothing is changed before you confirm.")
                 .danger()
                 .with_dry_run()
         }
         "update-primary" => form(
-            ["Follow another {kind} primary", "This cluster has a new {kind} primary."],
+            ["Follow another {kind} primary", "This site has a new {kind} primary."],
             "secondary/update-primary",
             "Follow this primary",
             to_primary(),
@@ -102,36 +98,34 @@ pub fn find(id: &str) -> Option<ActionForm> {
             ["Switch over to a {kind} secondary", "{to} is the {kind} primary now."],
             "switchover",
             "Switch over",
-            vec![Input::new("to", "Site", Line).required()],
+            vec![Input::new("to", "New primary", Line).required()],
         )
         .about(about(
-            "The primary holds writes for a moment, and then follows the site below. No write is lost.",
-            "The site below takes over without losing a write. Clients of the present primary then need its address.",
+            "Clients keep writing: the primary holds their writes for a moment, and then becomes a secondary. No write is lost.",
+            "No write is lost. Clients of the present primary then need the address of the new one.",
         ))
+        .outcome("Switch over from {from} to {primary}?")
         .quiet()
         .with_dry_run(),
         "demote" => {
-            form(["Demote this {kind} primary", "This cluster is demoted to a {kind} secondary."], "primary/demote", "Demote", Vec::new())
-                .about(&named("This cluster becomes a {kind} secondary without a primary. It keeps its data."))
+            form(["Demote this {kind} primary", "This site is demoted to a {kind} secondary."], "primary/demote", "Demote", Vec::new())
+                .about(&named("This site becomes a {kind} secondary without a primary. It keeps its data."))
                 .danger()
                 .with_dry_run()
         }
-        "promote" => form(
-            ["Promote this {kind} secondary", "This cluster is the {kind} primary now."],
-            "secondary/promote",
-            "Promote",
-            vec![address()],
-        )
-        .danger()
-        .with_dry_run(),
+        "promote" => {
+            form(["Promote this {kind} secondary", "This site is the {kind} primary now."], "secondary/promote", "Promote", vec![address()])
+                .danger()
+                .with_dry_run()
+        }
         "disable-primary" => {
-            form(["Disable {kind} replication", "This cluster has left {kind} replication."], "primary/disable", "Disable", Vec::new())
-                .about(&named("This cluster stops sending data to {kind} secondaries. It keeps its data."))
+            form(["Disable {kind} replication", "This site has left {kind} replication."], "primary/disable", "Disable", Vec::new())
+                .about(&named("This site stops sending data to {kind} secondaries. It keeps its data."))
                 .danger()
                 .with_dry_run()
         }
         "disable-secondary" => {
-            form(["Disable {kind} replication", "This cluster has left {kind} replication."], "secondary/disable", "Disable", Vec::new())
+            form(["Disable {kind} replication", "This site has left {kind} replication."], "secondary/disable", "Disable", Vec::new())
                 .danger()
                 .with_dry_run()
         }
@@ -157,14 +151,20 @@ pub fn find(id: &str) -> Option<ActionForm> {
     })
 }
 
-/// Adds what the form needs to know of the current state: the primary that a promotion replaces, and the way back to the checklist.
+/// Adds the current state to a form: the primary that a promotion replaces, and the sites that a switchover can choose.
 pub async fn complete(id: &str, mut form: ActionForm, ctx: &PageContext<'_>) -> ActionForm {
     let (bare, kind) = id.strip_prefix(DR).map_or((id, ""), |id| (id, "dr"));
     if bare == "promote" {
         form.about = replaced_primary(&ReplicationStatus::of_type(ctx, kind == "dr").await);
     }
-    if let Some(side) = ctx.query.get("side") {
-        form.way.push(("Switch sites".to_owned(), url(SWITCH, &[("type", kind), ("side", side)])));
+    if bare == "switchover" {
+        let replication = ReplicationStatus::of_type(ctx, kind == "dr").await;
+        let own = replication.is_secondary().then(|| replication.text("site_id"));
+        let targets: Vec<_> = own.into_iter().chain(replication.members()).map(|id| (id, id)).collect();
+        if let Some(input) = form.inputs.first_mut().filter(|_| !targets.is_empty()) {
+            input.kind = choices(&targets);
+        }
+        form.way = vec![("All sites".to_owned(), sites::ADDRESS.to_owned())];
     }
     form
 }
@@ -176,10 +176,10 @@ fn replaced_primary(replication: &ReplicationStatus) -> String {
     match (primary.is_connected, primary.is_demoted) {
         (true, true) => format!("The primary {name} is demoted and waits for this promotion."),
         (true, false) => format!(
-            "The primary {name} is healthy. This promotion stops it: it accepts no more writes, and its clients fail until it follows this cluster."
+            "The primary {name} is healthy. This promotion stops it: it accepts no more writes, and its clients fail until it follows this site."
         ),
         (false, _) => format!(
-            "The primary {name} is unreachable. If it still runs, it accepts writes that this cluster lacks, until both are connected again."
+            "The primary {name} is unreachable. If it still runs, it accepts writes that this site lacks, until both are connected again."
         ),
     }
 }

@@ -114,7 +114,7 @@ pub fn nodes(id: &str) -> Option<ActionForm> {
                 .value("file_path=/var/log/coffer/audit.log")
                 .help("One per line. file: file_path, on every node, or stdout. socket: address=10.0.0.5:9090. syslog: tag, facility."),
             Input::new("description", "Description", Line),
-            Input::new("local", "Local to this cluster", Flag).rare().help("The audit device is not replicated to secondaries."),
+            Input::new("local", "Local to this site", Flag).rare().help("The audit device is not replicated to secondaries."),
         ])
         .at(":path")
         .about("Records each request and response, with secrets hashed. Requests are refused if no device accepts the record.")

@@ -236,6 +236,7 @@ impl EnginePath<'_> {
         let back = if is_delete { from.rsplit_once('/').map_or("", |(folder, _)| folder) } else { from };
         let title = imperative(route.help);
         let act = ActionForm {
+            outcome: String::new(),
             title: title.clone(),
             about: String::new(),
             done: String::new(),

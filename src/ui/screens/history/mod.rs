@@ -1,25 +1,26 @@
 //! History: a timeline of changes, the difference between two times, and undo. No page shows a value.
 
+mod timeline;
 mod undo;
 
 use std::collections::BTreeMap;
 
+use coffer_types::Timestamp;
+use coffer_types::limits::PAGE_NAMES_MAX;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
-use super::access;
 use crate::browser::{FormData, url};
 use crate::call::{ApiCall, ApiError};
-use crate::page_context::{NavSection, PageContext, Screen, ScreenError, ScreenOutcome, texts};
+use crate::page_context::{NavSection, PageContext, PathCapabilities, Screen, ScreenError, ScreenOutcome, texts};
 use crate::parts::{self, StatusStyle};
 
-const ADDRESS: &str = "/ui/history/";
-const HISTORY: &str = "sys/history";
+pub const ADDRESS: &str = "/ui/history/";
+pub const HISTORY: &str = "sys/history";
 const CONFIG: &str = "sys/config/history";
 const UNDO: &str = "sys/history/undo";
 /// Most API calls for one page.
 const CALLS_MAX: usize = 200;
-const TIMELINE_ROWS: usize = 200;
 
 /// Fields that select changes, with their labels and examples.
 const CRITERIA: [(&str, &str, &str); 5] = [
@@ -46,6 +47,12 @@ impl Selection {
     /// Takes the exact times of a response, because an age would move.
     fn fix_times(&mut self, page: &Value) {
         self.0.extend(["from", "to"].map(|name| (name, text(page, name).to_owned())));
+    }
+
+    fn with(&self, name: &'static str, value: &str) -> Self {
+        let mut selection = self.clone();
+        selection.0.insert(name, value.to_owned());
+        selection
     }
 
     fn link(&self, name: &str, value: &str) -> String {
@@ -92,7 +99,12 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         let selection = Selection::read(&ctx.query);
         html! { (filter(&selection)) (changes(ctx, selection, rights.may_write(UNDO)).await.unwrap_or_else(|error| failure(&error))) }
     };
-    Ok(Screen::new(NavSection::Access, "Access", html! { (access::tabs("History")) (content) }).into())
+    Ok(Screen::new(NavSection::History, "History", content).into())
+}
+
+/// Renders the link to the changes at and below `path`, if the user may read them.
+pub fn button(rights: &PathCapabilities, path: &str) -> Markup {
+    html! { @if rights.may("read", HISTORY) { a.button href=(url(ADDRESS, &[("path", path)])) aria-label=(format!("History of {path}")) { "History" } } }
 }
 
 fn filter(selection: &Selection) -> Markup {
@@ -113,53 +125,57 @@ fn filter(selection: &Selection) -> Markup {
     }
 }
 
+/// One response of the API: changes, the oldest first.
+struct Page {
+    changes: Vec<Value>,
+    gaps: Vec<String>,
+    next: Option<String>,
+}
+
+async fn read_page(ctx: &PageContext<'_>, selection: &mut Selection, after: Option<String>) -> Result<Page, ApiError> {
+    let fields = selection.0.clone().into_iter().chain(after.map(|after| ("after", after)));
+    let call = fields.fold(ApiCall::read(HISTORY), |call, (name, value)| call.with(name, value));
+    let page = ctx.call_api(&call.with("limit", PAGE_NAMES_MAX.to_string())).await?["data"].take();
+    selection.fix_times(&page);
+    let changes = page["changes"].as_array().cloned().unwrap_or_default();
+    Ok(Page { changes, gaps: texts(&page["gaps"]), next: page["next"].as_str().map(str::to_owned) })
+}
+
+/// Reads the pages that follow `first`, and returns all changes as one page.
+async fn read_rest(ctx: &PageContext<'_>, selection: &mut Selection, mut first: Page) -> Result<Page, ApiError> {
+    for _ in 0..CALLS_MAX {
+        let Some(after) = first.next.take() else { break };
+        let page = read_page(ctx, selection, Some(after)).await?;
+        first.changes.extend(page.changes);
+        first.next = page.next;
+    }
+    Ok(first)
+}
+
 async fn changes(ctx: &PageContext<'_>, mut selection: Selection, may_undo: bool) -> Result<Markup, ApiError> {
     let is_difference = ctx.query.has("difference");
     let has_start = !selection.get("from").is_empty();
-    let mut next = ctx.query.get("after").map(str::to_owned);
-    let mut changes = Vec::new();
-    let mut gaps = Vec::new();
-    for _ in 0..CALLS_MAX {
-        let fields = selection.0.clone().into_iter().chain(next.map(|next| ("after", next)));
-        let call = fields.fold(ApiCall::read(HISTORY), |call, (name, value)| call.with(name, value));
-        let page = ctx.call_api(&call.with("limit", TIMELINE_ROWS.to_string())).await?["data"].take();
-        selection.fix_times(&page);
-        changes.extend(page["changes"].as_array().into_iter().flatten().cloned());
-        gaps = texts(&page["gaps"]);
-        next = page["next"].as_str().map(str::to_owned);
-        if next.is_none() || !is_difference && changes.len() >= TIMELINE_ROWS {
-            break;
-        }
-    }
+    let mut first = read_page(ctx, &mut selection, None).await?;
+    let mut gaps = std::mem::take(&mut first.gaps);
+    let (changes, earlier) = if is_difference {
+        let all = read_rest(ctx, &mut selection, first).await?;
+        gaps.extend(all.next.map(|_| "The difference lacks the newest changes. Choose a shorter period.".to_owned()));
+        (all.changes, None)
+    } else {
+        timeline::newest(ctx, &selection, first, Timestamp::parse_rfc3339(ctx.query.text("before"))).await?
+    };
     Ok(html! {
         @for gap in gaps { (parts::notice(StatusStyle::Busy, html! { (gap) })) }
-        p.faint { "From " (selection.get("from")) " to " (selection.get("to")) ", in UTC." }
-        @if changes.is_empty() { (parts::empty("No changes", "No change that you may read matches.", None)) }
+        p.faint { "From " (parts::moment(selection.get("from"))) " to " (parts::moment(selection.get("to"))) "." }
+        @if changes.is_empty() && earlier.is_none() { (parts::empty("No changes", "No change that you may read matches.", None)) }
         @else if is_difference { (difference(&changes)) }
-        @else { (timeline(&changes, &selection)) }
+        @else { (timeline::draw(&changes, &selection)) }
         form.actions method="post" action=(ADDRESS) {
             (selection.hidden_fields())
-            @if let Some(next) = &next { (parts::button(&selection.link("after", next), "Later changes")) }
+            @if let Some(end) = earlier { (parts::button(&selection.link("before", &end.rfc3339()), "Earlier changes")) }
             @if may_undo && has_start && !changes.is_empty() { button.button type="submit" { "Preview an undo" } }
         }
     })
-}
-
-fn timeline(changes: &[Value], selection: &Selection) -> Markup {
-    let row = |change: &Value| {
-        let [time, name, accessor] = ["time", "display_name", "accessor"].map(|field| text(change, field));
-        vec![
-            html! { a href=(selection.link("from", time)) title="Begin at this change" { (time) } },
-            html! {
-                @if name.is_empty() { "(server)" }
-                @else if accessor.is_empty() { (name) }
-                @else { a href=(selection.link("accessor", accessor)) title="Select this token" { (name) } }
-            },
-            html! { (text(change, "operation")) @if change["undo"] == true { " (undo)" } },
-            html! { (text(change, "path")) },
-        ]
-    };
-    parts::table("Timeline", &["Time", "Caller", "Operation", "Path"], &changes.iter().map(row).collect::<Vec<_>>())
 }
 
 /// Shows the net effect of the changes on each object.

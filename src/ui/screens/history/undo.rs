@@ -41,7 +41,7 @@ pub(super) async fn show(ctx: &PageContext<'_>) -> Screen {
             (parts::button(ADDRESS, "Back to the history"))
         }
     };
-    Screen::new(NavSection::Access, if is_preview { "Preview of the undo" } else { "Result of the undo" }, body)
+    Screen::new(NavSection::History, if is_preview { "Preview of the undo" } else { "Result of the undo" }, body)
         .breadcrumb("History", ADDRESS)
 }
 

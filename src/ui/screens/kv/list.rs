@@ -10,6 +10,7 @@ use crate::call::{ApiCall, ApiError};
 use crate::page_context::{PageContext, ScreenError, ScreenOutcome};
 use crate::parts::{self, Icon, icon};
 use crate::policy_paths::PolicyPaths;
+use crate::screens::history::HISTORY;
 
 /// Number of names in one page.
 const NAMES: usize = 200;
@@ -49,7 +50,7 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
         return Ok(ScreenOutcome::Part(rows));
     }
     let new = kv.api("data", &format!("{path}x"));
-    let rights = ctx.rights(&[&new]).await;
+    let rights = ctx.rights(&[&new, HISTORY]).await;
     let is_empty = names.is_empty();
     let body = html! {
         (search(prefix))
@@ -64,7 +65,8 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
             ul.names.rows data-rows { (rows) }
         }
     };
-    let actions = html! { @if rights.may_write(&new) { (parts::main_button(&kv.at(path, "new"), "Create a secret")) } };
+    let actions =
+        html! { (kv.history(&rights, path)) @if rights.may_write(&new) { (parts::main_button(&kv.at(path, "new"), "Create a secret")) } };
     Ok(kv.screen(path, body).actions(actions).call(call).into())
 }
 

@@ -12,8 +12,9 @@ use maud::{Markup, html};
 
 pub use self::search::show as search;
 
+use super::history;
 use super::mounts::Mount;
-use crate::page_context::{NavSection, PageContext, Screen, ScreenError, ScreenOutcome};
+use crate::page_context::{NavSection, PageContext, PathCapabilities, Screen, ScreenError, ScreenOutcome};
 use crate::parts;
 
 /// Mount of a key-value engine.
@@ -56,6 +57,11 @@ impl Kv {
         let screen = self.screen(path, body);
         let name = screen.title.trim_end_matches('/').to_owned();
         Screen { title: title.into(), ..screen.breadcrumb(name, self.mount.at(path)) }
+    }
+
+    /// Renders the link to the history of a secret or a folder. A cubbyhole has none.
+    fn history(&self, rights: &PathCapabilities, path: &str) -> Markup {
+        html! { @if self.mount.kind != "cubbyhole" { (history::button(rights, &format!("{}{path}", self.mount.path))) } }
     }
 
     /// Renders links to the other screens of a secret, as far as the user may read its metadata.

@@ -7,6 +7,7 @@ use super::{Kv, remove};
 use crate::call::ApiCall;
 use crate::page_context::{PageContext, ScreenError, ScreenOutcome, data_of};
 use crate::parts::{self, StatusStyle};
+use crate::screens::history::HISTORY;
 
 /// Version of a secret.
 #[derive(Default)]
@@ -64,7 +65,7 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
     }
     let [data_path, delete_path, metadata_path, undelete_path] =
         ["data", "delete", "metadata", "undelete"].map(|section| kv.api(section, path));
-    let rights = ctx.rights(&[&data_path, &delete_path, &metadata_path, &undelete_path]).await;
+    let rights = ctx.rights(&[&data_path, &delete_path, &metadata_path, &undelete_path, HISTORY]).await;
     let version = match read(ctx, kv, path, number).await {
         // A policy can allow writing but not reading.
         Err(ScreenError::Refused(error)) if error.status == 403 && rights.may_write(&data_path) && !rights.may("read", &data_path) => {
@@ -104,6 +105,7 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
         }
     };
     let actions = html! {
+        (kv.history(&rights, path))
         @if rights.may_write(&data_path) {
             @if is_old && version.data.is_some() {
                 form method="post" { button.button.main type="submit" name="restore" value="yes" { "Restore this version" } }

@@ -165,6 +165,7 @@ pub async fn metadata(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<Scre
         Input::new(name, label, kind).stored(text).help(help)
     };
     let act = ActionForm {
+        outcome: String::new(),
         done: "The metadata is saved.".to_owned(),
         title: "Metadata".to_owned(),
         about: String::new(),

@@ -1,4 +1,4 @@
-//! Alerts at the top of the screen: a problem of the role, and writes that exist only in this cluster.
+//! Alerts at the top of the screen: a problem of the role, and writes that exist only in this site.
 
 use maud::{Markup, html};
 
@@ -8,7 +8,7 @@ use crate::parts::{self, StatusStyle};
 /// Renders the alerts of both types of replication.
 pub fn draw(performance: &ReplicationStatus, dr: &ReplicationStatus) -> Markup {
     html! {
-        // A cluster that its DR secondary has replaced reports that in both types.
+        // A site that its DR secondary has replaced reports that in both types.
         @if !dr.0.contains_key("fenced_by_generation") { (role_alert(performance)) }
         (role_alert(dr))
         @if performance.0.contains_key("stale") { (parts::notice(StatusStyle::Bad, html! { "Requests are refused: " (performance.text("stale_reason")) "." })) }
@@ -34,7 +34,7 @@ fn diverged_writes(status: &ReplicationStatus, path: &str) -> Markup {
     html! {
         @if only_here > 0 {
             (parts::notice(StatusStyle::Bad, html! {
-                "Writes that the new primary lacks: " (only_here) ". This cluster sets them aside when it follows that one."
+                "Writes that the new primary lacks: " (only_here) ". This site sets them aside when it follows that one."
             }))
         }
         @if diverged > 0 {

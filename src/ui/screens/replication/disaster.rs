@@ -4,16 +4,10 @@ use maud::{Markup, html};
 
 use super::figures;
 use super::status::{RemoteCluster, ReplicationStatus, lag_text};
-use super::switch::ADDRESS;
-use crate::browser::url;
-use crate::parts::{self, StatusStyle};
+use crate::parts;
 use coffer_types::Timestamp;
 
-fn row(name: &str, role: &str, link: Option<&RemoteCluster>) -> Vec<Markup> {
-    let state = match link {
-        Some(link) => parts::badge(link.tone(), link.state_name()),
-        None => parts::badge(StatusStyle::Plain, "not connected yet"),
-    };
+fn row(name: &str, role: &str, state: Markup, link: Option<&RemoteCluster>) -> Vec<Markup> {
     vec![
         html! { (name) },
         html! { (role) },
@@ -26,7 +20,7 @@ fn row(name: &str, role: &str, link: Option<&RemoteCluster>) -> Vec<Markup> {
 /// Renders the actions that fit the role. `buttons` renders those that the user may run.
 pub fn actions(dr: &ReplicationStatus, buttons: impl Fn(&[&str]) -> Markup) -> Markup {
     let ids: &[&str] = match dr.mode() {
-        "primary" => &["dr-add-secondary", "dr-demote", "dr-disable-primary"],
+        "primary" => &["dr-add-secondary", "dr-switchover", "dr-demote", "dr-disable-primary"],
         "secondary" => &["dr-promote", "dr-update-primary", "dr-disable-secondary"],
         "disabled" => &["dr-enable-primary", "dr-activate-secondary"],
         _ => &[],
@@ -35,8 +29,7 @@ pub fn actions(dr: &ReplicationStatus, buttons: impl Fn(&[&str]) -> Markup) -> M
     html! {
         @if !buttons.0.is_empty() {
             (parts::card("Disaster recovery role", html! {
-                @if dr.mode() == "disabled" { p { "A DR secondary is a complete copy of a cluster, with tokens and leases. It takes over if the cluster is lost." } }
-                @else { p { a href=(url(ADDRESS, &[("type", "dr")])) { "Planned switchover" } " guides you through all steps in order." } }
+                @if dr.mode() == "disabled" { p { "A DR secondary is a complete copy of a site, with tokens and leases. It takes over if the site is lost." } }
                 div.actions { (buttons) }
             }))
         }
@@ -49,16 +42,20 @@ pub fn draw(dr: &ReplicationStatus, now: Timestamp) -> Markup {
     let rows: Vec<Vec<Markup>> = match dr.primary() {
         Some(primary) => {
             let name = if primary.api_addr.is_empty() { dr.text("primary_cluster_addr") } else { &primary.api_addr };
-            vec![row(name, "DR primary", Some(&primary))]
+            vec![row(name, "DR primary", parts::badge(primary.tone(), primary.state_name()), Some(&primary))]
         }
-        None => dr.known_secondaries().iter().map(|id| row(id, "DR secondary", links.iter().find(|link| link.id == *id))).collect(),
+        None => dr
+            .known_secondaries()
+            .iter()
+            .map(|id| row(id, "DR secondary", dr.link_badge(id), links.iter().find(|link| link.id == *id)))
+            .collect(),
     };
     html! {
         @if dr.is_primary() || dr.is_secondary() {
             h2 { "Disaster recovery" }
             (figures::draw(dr, now))
             (parts::card("Sites", html! {
-                @if dr.is_secondary() { p { "This cluster is a DR secondary: it serves no clients until it is promoted." } }
+                @if dr.is_secondary() { p { "This site is a DR secondary: it serves no clients until it is promoted." } }
                 @if rows.is_empty() { p.faint { "No DR secondary yet." } }
                 @else { (parts::table("Sites for disaster recovery", &["Site", "Role", "State", "Lag", "Last heartbeat"], &rows)) }
             }))

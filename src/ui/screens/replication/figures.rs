@@ -12,7 +12,7 @@ fn age(text: &str, now: Timestamp) -> Markup {
     html! { time datetime=(text) title=(text) { (parts::span(now.since(at).as_secs())) " ago" } }
 }
 
-/// Renders the figures of a cluster. A primary shows the slowest secondary, and the one that was silent for the longest time.
+/// Renders the figures of a site. A primary shows the slowest secondary, and the one that was silent for the longest time.
 pub fn draw(replication: &ReplicationStatus, now: Timestamp) -> Markup {
     let links = replication.secondaries();
     let (lag, heartbeat) = match replication.primary() {

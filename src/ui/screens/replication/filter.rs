@@ -90,7 +90,7 @@ fn form(id: &str, mode: &str, paths: &BTreeSet<String>, known: &BTreeSet<String>
     let others: Vec<&str> = paths.difference(known).map(String::as_str).collect();
     html! {
         section.card.form {
-            p.lead { "Data that the secondary no longer gets is deleted there. Settings of the cluster, identities and policies of the root namespace are always replicated." }
+            p.lead { "Data that the secondary no longer gets is deleted there. Settings of the site, identities and policies of the root namespace are always replicated." }
             @if !error.is_empty() { (parts::notice(StatusStyle::Bad, html! { (error) })) }
             form method="post" action=(url(ADDRESS, &[("id", id)])) {
                 div.field {

@@ -1,113 +1,139 @@
-//! Replication topology: clusters with their nodes, and the links between them. Pure.
+//! The picture of a set: a tree of its sites, each with its nodes, below the site from which it replicates. Pure.
 
+use std::ptr;
+
+use coffer_health::{Set, Site, SiteState};
 use maud::{Markup, html};
-use serde_json::Value;
 
-use super::status::{RemoteCluster, ReplicationStatus, lag_text};
-use crate::parts::{StatusStyle, badge};
+use crate::parts::{self, StatusStyle};
+use crate::screens::health::node_state;
 
-/// Node of a cluster.
-struct MapNode {
-    name: String,
-    is_active: bool,
+/// Renders all sites. `actions` renders the buttons of a site.
+pub fn draw(set: &Set, actions: &dyn Fn(&Site) -> Markup) -> Markup {
+    html! { div.map tabindex="0" role="region" aria-label="Sites and nodes" { (branches(set, None, actions)) } }
 }
 
-/// Cluster in the topology.
-struct MapCluster<'s> {
-    role: &'static str,
-    name: &'s str,
-    /// Address of the cluster's web interface, if it is another cluster.
-    page: Option<&'s str>,
-    nodes: Vec<MapNode>,
-    at: Option<u64>,
+/// Returns the site from which `site` replicates. Only the primary and sites that copy no other are sources, so there is no cycle.
+fn source<'s>(set: &'s Set, site: &Site) -> Option<&'s Site> {
+    if set.primary().is_some_and(|primary| ptr::eq(primary, site)) {
+        return None;
+    }
+    let is_original = |other: &&Site| other.copy_of.is_none() && site.copy_of.as_ref() == Some(&other.id);
+    set.sites.iter().find(is_original).or(set.primary())
 }
 
-fn site(site: &MapCluster<'_>) -> Markup {
+fn branches(set: &Set, parent: Option<&Site>, actions: &dyn Fn(&Site) -> Markup) -> Markup {
+    // Ids are not unique: each site names its own DR secondaries.
+    let sites: Vec<&Site> = set.sites.iter().filter(|site| source(set, site).map(ptr::from_ref) == parent.map(ptr::from_ref)).collect();
     html! {
-        div.site.here[site.page.is_none()] {
-            p.role { (site.role) }
-            h2 { (site.name) @if site.page.is_none() { " " span.faint { "(this cluster)" } } }
-            @if !site.nodes.is_empty() {
-                ul.nodes aria-label="Nodes" { @for node in &site.nodes { li.active[node.is_active] { (node.name) @if node.is_active { " " span.faint { "active" } } } } }
-            }
-            @if let Some(at) = site.at { p.help { "At record " (at) } }
-            @if let Some(page) = site.page.filter(|page| page.starts_with("http")) { p { a href=(format!("{}/ui/", page.trim_end_matches('/'))) { "Open this cluster" } } }
+        @if !sites.is_empty() {
+            ul.branches { @for site in sites { li {
+                @if parent.is_some() { (link(site)) }
+                (card(set, site, parent.is_some(), actions(site)))
+                (branches(set, Some(site), actions))
+            } } }
         }
     }
 }
 
-fn link(other: &RemoteCluster) -> Markup {
-    let tone = other.tone();
-    html! {
-        div.link.(tone.class()) {
-            span.flow aria-hidden="true" {}
-            @if other.is_connected { strong { (lag_text(other.lag, other.records)) } @if !other.round_trip.is_empty() { span.faint { (other.round_trip) " ms round trip" } } }
-            @else { strong { "No link" } @if let Some(lag) = other.lag { span.faint { (format!("for {lag:.0} s")) } } }
-        }
+/// Returns the style and the name of a site's state.
+fn state(site: &Site) -> (StatusStyle, &'static str) {
+    match site.state {
+        SiteState::Standalone | SiteState::Primary => (StatusStyle::Good, "accepts writes"),
+        SiteState::Streaming => (StatusStyle::Good, "streaming"),
+        SiteState::Demoting => (StatusStyle::Busy, "switching over"),
+        SiteState::Syncing => (StatusStyle::Busy, "syncing"),
+        SiteState::Fenced => (StatusStyle::Bad, "replaced"),
+        SiteState::Disconnected => (StatusStyle::Bad, "disconnected"),
+        SiteState::Unreachable => (StatusStyle::Bad, "no response"),
+        SiteState::Unknown => (StatusStyle::Plain, "unknown"),
     }
 }
 
-/// Renders the topology. `nodes` are those of this cluster in `sys/ha-status`; empty if the user may not read them.
-pub fn draw(replication: &ReplicationStatus, cluster: &str, nodes: &[Value]) -> Markup {
-    let own_nodes = nodes
-        .iter()
-        .map(|node| MapNode { name: node["hostname"].as_str().unwrap_or_default().to_owned(), is_active: node["active_node"] == true });
-    let own = |role| MapCluster {
-        role,
-        name: cluster,
-        page: None,
-        nodes: own_nodes.collect(),
-        at: Some(replication.number("last_performance_wal")),
+fn role(set: &Set, site: &Site) -> &'static str {
+    let takeover = set.primary().and_then(|primary| primary.takeover.as_ref());
+    match site.state {
+        SiteState::Primary | SiteState::Demoting => "Primary",
+        _ if site.copy_of.is_some() => "DR secondary",
+        SiteState::Fenced => "Former primary",
+        SiteState::Unreachable if takeover.is_some_and(|takeover| takeover.from.as_ref() == Some(&site.id)) => "Former primary",
+        SiteState::Standalone | SiteState::Unreachable | SiteState::Unknown => "Site",
+        SiteState::Streaming | SiteState::Syncing | SiteState::Disconnected => "Secondary",
+    }
+}
+
+fn lag(site: &Site) -> Option<String> {
+    site.lag_ms.map(|ms| match ms {
+        0..50 => "no lag".to_owned(),
+        50..2000 => format!("{ms} ms behind"),
+        _ => format!("{} behind", parts::span(ms / 1000)),
+    })
+}
+
+fn link(site: &Site) -> Markup {
+    let (style, text) = match site.state {
+        SiteState::Streaming | SiteState::Syncing => (state(site).0, lag(site).unwrap_or_else(|| "lag unknown".to_owned())),
+        SiteState::Unknown => (StatusStyle::Plain, "unknown".to_owned()),
+        _ => (StatusStyle::Bad, "no link".to_owned()),
     };
-    if let Some(primary) = replication.primary() {
-        let active = replication.text("primary_cluster_addr");
-        let addrs = replication.0.get("known_primary_cluster_addrs").and_then(Value::as_array).cloned().unwrap_or_default();
-        let mut addrs: Vec<&str> = addrs.iter().filter_map(Value::as_str).collect();
-        addrs.sort_unstable();
-        let dots = addrs.iter().map(|addr| MapNode { name: addr.trim_start_matches("https://").to_owned(), is_active: *addr == active });
-        let theirs = MapCluster {
-            role: "Primary",
-            name: if primary.api_addr.is_empty() { active } else { &primary.api_addr },
-            page: Some(&primary.api_addr),
-            nodes: dots.collect(),
-            at: None,
-        };
-        return html! { div.map { (site(&theirs)) div.links { div.pair { (link(&primary)) (site(&own("Secondary"))) } } } };
-    }
-    let links = replication.secondaries();
-    let silent: Vec<String> = replication.known_secondaries().into_iter().filter(|id| !links.iter().any(|link| link.id == *id)).collect();
+    html! { div.link.(style.class()) { span { (text) } } }
+}
+
+fn card(set: &Set, site: &Site, has_link: bool, actions: Markup) -> Markup {
+    let is_observer = site.id == set.observer;
+    let (style, state) = state(site);
+    let has_lag_on_link = has_link && matches!(site.state, SiteState::Streaming | SiteState::Syncing);
+    let facts = [
+        is_observer.then(|| "this site".to_owned()),
+        site.round_trip_ms.filter(|_| !is_observer).map(|ms| format!("{} ms round trip from {}", ms.max(1), set.observer)),
+        lag(site).filter(|_| !has_lag_on_link),
+        set.primary().is_some_and(|primary| primary.in_sync.contains(&site.id)).then(|| "in sync".to_owned()),
+        site.is_filtered.then(|| "filtered".to_owned()),
+    ];
+    let facts = facts.into_iter().flatten().collect::<Vec<_>>().join(" · ");
+    let can_open = !is_observer && site.state != SiteState::Unreachable && site.api_address.starts_with("http");
     html! {
-        div.map {
-            (site(&own(if replication.is_primary() { "Primary" } else { "Cluster" })))
-            div.links {
-                @for other in &links {
-                    div.pair { (link(other)) (site(&MapCluster { role: "Secondary", name: &other.id, page: Some(&other.api_addr), nodes: Vec::new(), at: None })) }
+        section.site.(style.class()).here[is_observer] {
+            div.heading {
+                h2 {
+                    @if can_open { a href=(format!("{}/ui/", site.api_address.trim_end_matches('/'))) { (site.id) } } @else { (site.id) }
+                    " " span.faint { (role(set, site)) }
                 }
-                @for id in &silent {
-                    div.pair { div.link.plain { span.flow aria-hidden="true" {} strong { "Not connected yet" } } (site(&MapCluster { role: "Secondary", name: id, page: Some(""), nodes: Vec::new(), at: None })) }
-                }
-                @if links.is_empty() && silent.is_empty() { p.faint { (badge(StatusStyle::Plain, "no other site")) } }
+                (parts::badge(style, state))
             }
+            @if !facts.is_empty() { p.help { (facts) } }
+            @if site.nodes.is_empty() { p.help { "Its nodes are unknown." } } @else {
+                ul.nodes aria-label=(format!("Nodes of {}", site.id)) { @for node in &site.nodes {
+                    @let (style, state) = node_state(node);
+                    li { span.light.(style.class()) {} span { (node.name) } " " span.faint { (state) } }
+                } }
+            }
+            div.actions { (actions) }
         }
     }
 }
 
-/// Renders a set of `sys/replication/topology`, which every site sees completely.
-pub fn draw_set(set: &Value) -> Markup {
-    let member_site = |role, member: &Value| {
-        let page = (member["id"] != set["self"]).then(|| member["api_address"].as_str().unwrap_or_default());
-        site(&MapCluster { role, name: member["id"].as_str().unwrap_or_default(), page, nodes: Vec::new(), at: None })
-    };
-    let members = set["members"].as_array().into_iter().flatten();
-    let (primaries, others): (Vec<_>, Vec<_>) = members.partition(|member| member["id"] == set["primary"]);
-    let Some(primary) = primaries.first() else { return html! {} };
-    html! {
-        div.map {
-            (member_site("Primary", primary))
-            div.links { @for member in others {
-                @let role = match member["role"].as_str() { Some("secondary") => "Secondary", Some("primary") => "Former primary", _ => "No response" };
-                div.pair { (link(&RemoteCluster::of_member(member))) (member_site(role, member)) }
-            } }
-        }
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn site(id: &str, state: SiteState, copy_of: Option<&str>) -> Site {
+        Site { id: id.to_owned(), state, copy_of: copy_of.map(str::to_owned), ..Site::default() }
+    }
+
+    /// Returns the numbers of sites and of links in the picture.
+    fn count(sites: Vec<Site>) -> (usize, usize) {
+        let page = draw(&Set { sites, ..Set::default() }, &|_| html! {}).into_string();
+        (page.matches("<section").count(), page.matches("class=\"link ").count())
+    }
+
+    #[test]
+    fn each_site_appears_once_and_is_linked_only_to_a_source() {
+        use SiteState::{Disconnected, Primary, Streaming, Unreachable};
+        assert_eq!(count(vec![site("eu", Primary, None), site("us", Streaming, None), site("copy", Streaming, Some("us"))]), (3, 2));
+        assert_eq!(count(vec![site("eu", Primary, None), site("eu", Streaming, Some("eu"))]), (2, 1));
+        assert_eq!(count(vec![site("eu", Unreachable, None), site("us", Disconnected, None)]), (2, 0));
+        assert_eq!(count(vec![site("eu", Unreachable, None), site("copy", Primary, Some("eu"))]), (2, 1));
+        assert_eq!(count(vec![site("a", Streaming, Some("b")), site("b", Streaming, Some("a")), site("c", Streaming, Some("x"))]), (3, 0));
     }
 }

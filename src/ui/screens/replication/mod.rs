@@ -1,4 +1,4 @@
-//! Replication screen: clusters, replication lag, and changes of this cluster's role. Needs no token, like the API's status: during the
+//! Replication screen: sites, replication lag, and changes of this site's role. Needs no token, like the API's status: during the
 //! first synchronization of a secondary, users cannot sign in.
 
 mod alerts;
@@ -10,21 +10,19 @@ mod history;
 mod map;
 pub mod sites;
 mod status;
-mod switch;
 
 use maud::{Markup, html};
 
 pub use history::History;
 pub use status::ReplicationStatus;
-pub use switch::ADDRESS as SWITCH;
 
+use super::health;
 use crate::browser::{Request, url};
 use crate::call::ApiCall;
 use crate::page_context::{NavSection, PageContext, PathCapabilities, Screen, ScreenError, ScreenOutcome};
 use crate::parts::{self, StatusStyle};
 
 const STATUS: &str = "sys/replication/performance/status";
-const NODES: &str = "sys/ha-status";
 /// Address below `/ui/` where nodes get the replication history. Needs no token, like the replication status.
 pub const REMEMBERED: &str = "replication/remembered";
 
@@ -43,9 +41,10 @@ pub fn kind_name(is_dr: bool) -> &'static str {
 
 /// Actions that change the role, with the API path and the label of each.
 const ACTIONS: &[(&str, &str, &str, StatusStyle)] = &[
-    ("enable-primary", "sys/replication/performance/primary/enable", "Make this cluster a {kind} primary", StatusStyle::Good),
+    ("enable-primary", "sys/replication/performance/primary/enable", "Make this site a {kind} primary", StatusStyle::Good),
     ("activate-secondary", "sys/replication/performance/secondary/enable", "Become a {kind} secondary", StatusStyle::Plain),
     ("add-secondary", "sys/replication/performance/primary/secondary-token", "Add a {kind} secondary", StatusStyle::Good),
+    ("switchover", "sys/replication/performance/switchover", "Switch over", StatusStyle::Plain),
     ("demote", "sys/replication/performance/primary/demote", "Demote this {kind} primary", StatusStyle::Bad),
     ("disable-primary", "sys/replication/performance/primary/disable", "Disable {kind} replication", StatusStyle::Bad),
     ("promote", "sys/replication/performance/secondary/promote", "Promote this {kind} secondary", StatusStyle::Bad),
@@ -76,10 +75,8 @@ fn may(rights: &PathCapabilities, id: &str) -> bool {
 
 async fn rights(ctx: &PageContext<'_>) -> PathCapabilities {
     let dr: Vec<String> = ACTIONS.iter().map(|action| dr_path(action.1)).collect();
-    ctx.rights(
-        &ACTIONS.iter().map(|action| action.1).chain(dr.iter().map(String::as_str)).chain([NODES, sites::TOPOLOGY]).collect::<Vec<_>>(),
-    )
-    .await
+    ctx.rights(&ACTIONS.iter().map(|action| action.1).chain(dr.iter().map(String::as_str)).chain([health::REPORT]).collect::<Vec<_>>())
+        .await
 }
 
 fn buttons(rights: &PathCapabilities, ids: &[&str]) -> Markup {
@@ -100,8 +97,6 @@ fn buttons(rights: &PathCapabilities, ids: &[&str]) -> Markup {
 /// Never; unavailable data is omitted.
 pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
     let (replication, rights) = (ReplicationStatus::read(ctx).await, rights(ctx).await);
-    let nodes = if rights.may("read", NODES) { ctx.data(NODES).await.unwrap_or_default() } else { Default::default() };
-    let nodes = nodes.get("nodes").and_then(serde_json::Value::as_array).cloned().unwrap_or_default();
     if !ctx.query.has("part") {
         let history_request = Request { method: "GET".to_owned(), uri: format!("/ui/{REMEMBERED}"), ..Request::default() };
         if let Some(response) = ctx.node.ask_active(history_request).await {
@@ -111,7 +106,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
     let dr = ReplicationStatus::of_type(ctx, true).await;
     let live = html! {
         (alerts::draw(&replication, &dr))
-        @if !replication.is_alone() { (live(ctx, &replication, &rights, &nodes)) }
+        @if !replication.is_alone() { (live(ctx, &replication, &rights)) }
         (disaster::draw(&dr, ctx.node.now()))
     };
     if ctx.query.has("part") {
@@ -120,9 +115,9 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
     let (first, rest): (&[&str], &[&str]) = match replication.mode() {
         // Without secondaries, the empty list already has the button that adds the first.
         "primary" if replication.known_secondaries().is_empty() => (&[], &["demote", "disable-primary"]),
-        "primary" => (&["add-secondary"], &["demote", "disable-primary", "recover"]),
+        "primary" => (&["add-secondary"], &["switchover", "demote", "disable-primary", "recover"]),
         "disabled" => (&["enable-primary", "activate-secondary"], &[]),
-        _ => (&[], &["promote", "update-primary", "disable-secondary", "recover"]),
+        _ => (&[], &["switchover", "promote", "update-primary", "disable-secondary", "recover"]),
     };
     let can_change = rest.iter().any(|id| may(&rights, id));
     let body = html! {
@@ -130,14 +125,14 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         @if !replication.is_alone() || dr.is_primary() || dr.is_secondary() { div data-live="/ui/replication?part=live" data-every="2" { (live) } }
         @if can_change {
             (parts::card("Performance replication role", html! {
-                p { "Each action shows a preview first. " a href=(switch::ADDRESS) { "Planned switchover" } " guides you through all steps in order." }
+                p { "A switchover moves the primary to another site while clients keep writing. Each action shows a preview first." }
                 div.actions { (buttons(&rights, rest)) }
             }))
         }
         (disaster::actions(&dr, |ids| buttons(&rights, ids)))
     };
     let actions = html! {
-        @if (!replication.is_alone() || dr.is_primary()) && rights.may("read", sites::TOPOLOGY) { (parts::button(sites::ADDRESS, "All sites")) }
+        @if (!replication.is_alone() || dr.is_primary()) && rights.may("read", health::REPORT) { (parts::button(sites::ADDRESS, "All sites")) }
         @if !replication.is_alone() { (buttons(&rights, first)) }
     };
     let title = match (replication.is_primary() || replication.is_secondary(), dr.is_primary()) {
@@ -155,47 +150,23 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
 /// # Errors
 /// If the page does not exist.
 pub async fn below(ctx: &PageContext<'_>, rest: &str) -> Result<ScreenOutcome, ScreenError> {
-    if rest == "sites" {
-        return sites::show(ctx).await;
+    match (rest, ctx.query.text("type")) {
+        ("sites", _) => sites::show(ctx).await,
+        ("switch", "dr") => Ok(super::go("/ui/do/dr-switchover")),
+        ("switch", _) => Ok(super::go("/ui/do/switchover")),
+        _ => Err(ScreenError::NotFound),
     }
-    if rest != "switch" {
-        return Err(ScreenError::NotFound);
-    }
-    let is_dr = ctx.query.text("type") == "dr";
-    let (kind, prefix) = if is_dr { ("dr", DR) } else { ("performance", "") };
-    let (replication, rights) = (ReplicationStatus::of_type(ctx, is_dr).await, rights(ctx).await);
-    let side = switch::SwitchSide::of(ctx.query.text("side"), &replication);
-    let list = switch::draw(&replication, side, prefix, |form| may(&rights, &format!("{prefix}{form}")));
-    if ctx.query.has("part") {
-        return Ok(ScreenOutcome::Part(list));
-    }
-    let live = url(switch::ADDRESS, &[("type", if is_dr { "dr" } else { "" }), ("side", side.name()), ("part", "live")]);
-    let body = html! {
-        section.card {
-            p.lead { "The secondary becomes the primary without data loss. Both clusters show this list with the current progress." }
-            div data-live=(live) data-every="2" { (list) }
-        }
-    };
-    let calls = [
-        ApiCall::write(format!("sys/replication/{kind}/primary/demote"), serde_json::Value::Null),
-        ApiCall::write(format!("sys/replication/{kind}/secondary/promote"), serde_json::Value::Null),
-        ApiCall::write(format!("sys/replication/{kind}/primary/secondary-token"), serde_json::json!({ "id": "old" })),
-        ApiCall::write(format!("sys/replication/{kind}/secondary/update-primary"), serde_json::json!({ "token": "…" })),
-    ];
-    let screen = Screen::new(NavSection::Sites, "Switch sites", body)
-        .breadcrumb(if is_dr { replication.dr_name() } else { replication.name() }, "/ui/replication");
-    Ok(calls.into_iter().fold(screen, Screen::call).into())
 }
 
 fn invitation(rights: &PathCapabilities) -> Markup {
     html! {
         div.columns {
             (parts::card("Performance primary", html! {
-                p { "Replicate secrets, users and policies to other clusters. They serve requests themselves, also while this cluster is unreachable." }
+                p { "Replicate secrets, users and policies to other sites. They serve requests themselves, also while this site is unreachable." }
                 div.actions { (buttons(rights, &["enable-primary"])) }
             }))
             (parts::card("Performance secondary", html! {
-                p { "Replicate a primary. The primary's data replaces all data of this cluster." }
+                p { "Replicate a primary. The primary's data replaces all data of this site." }
                 div.actions { (buttons(rights, &["activate-secondary"])) }
             }))
         }
@@ -204,14 +175,13 @@ fn invitation(rights: &PathCapabilities) -> Markup {
 }
 
 /// Renders the part of the screen that updates automatically.
-fn live(ctx: &PageContext<'_>, replication: &ReplicationStatus, rights: &PathCapabilities, nodes: &[serde_json::Value]) -> Markup {
+fn live(ctx: &PageContext<'_>, replication: &ReplicationStatus, rights: &PathCapabilities) -> Markup {
     let now = ctx.node.now();
     let (samples, events) = ctx.ui.history.all();
     html! {
-        @if replication.0.get("refuses_requests").is_some_and(|refuses| refuses == true) { (parts::notice(StatusStyle::Bad, html! { "All audit devices have failed, so this cluster refuses requests." })) }
+        @if replication.0.get("refuses_requests").is_some_and(|refuses| refuses == true) { (parts::notice(StatusStyle::Bad, html! { "All audit devices have failed, so this site refuses requests." })) }
         (figures::draw(replication, now))
         (fill(ctx, replication))
-        (map::draw(replication, replication.site_name(ctx.cluster()), nodes))
         @if replication.is_primary() { (secondaries(replication, rights)) }
         @if samples.iter().any(|sample| !sample.lags.is_empty()) { (parts::card("Lag", chart::draw(&samples, &events, now))) }
         details.card.more { summary { "Details" } (parts::facts(&details(replication))) }
@@ -233,8 +203,8 @@ fn fill(ctx: &PageContext<'_>, replication: &ReplicationStatus) -> Markup {
     html! {
         @if replication.is_filling() || state == "merkle-sync" {
             section.card {
-                h2 { @if replication.is_filling() { "This cluster is receiving its initial copy" } @else { "Syncing in progress" } }
-                @if replication.is_filling() { p { "The cluster serves no requests until all data is replicated. You can close this page." } }
+                h2 { @if replication.is_filling() { "This site is receiving its initial copy" } @else { "Syncing in progress" } }
+                @if replication.is_filling() { p { "The site serves no requests until all data is replicated. You can close this page." } }
                 ol.phases { @for (n, (_, text)) in steps.iter().enumerate() { li.done[at.is_some_and(|at| n < at)] aria-current=[(at == Some(n)).then_some("step")] { (text) } } }
                 @if total > 0 {
                     p.progress { progress max=(total) value=(done) aria-label="Parts fetched" {} " " (done) " of " (total) " parts" @if let Some(left) = left { ", about " (parts::span(left.as_secs())) " left" } }
@@ -254,7 +224,7 @@ fn secondaries(replication: &ReplicationStatus, rights: &PathCapabilities) -> Ma
             let is_known = !link.id.is_empty();
             vec![
                 html! { (id) },
-                html! { @if is_known { (parts::badge(link.tone(), link.state_name())) } @else { (parts::badge(StatusStyle::Plain, "not connected yet")) } },
+                replication.link_badge(id),
                 html! { @if is_known { (status::lag_text(link.lag, link.records)) } },
                 html! { @if is_known { (parts::moment(&link.heartbeat)) } },
                 html! { @if is_known { (link.skew) " ms" } },
@@ -267,7 +237,7 @@ fn secondaries(replication: &ReplicationStatus, rights: &PathCapabilities) -> Ma
         })
         .collect();
     html! {
-        @if rows.is_empty() { (parts::empty("No secondaries yet", "A secondary is another cluster that replicates this cluster's shared data.", may(rights, "add-secondary").then(|| parts::main_button("/ui/do/add-secondary", "Add a performance secondary")))) }
+        @if rows.is_empty() { (parts::empty("No secondaries yet", "A secondary is another site that replicates this site's shared data.", may(rights, "add-secondary").then(|| parts::main_button("/ui/do/add-secondary", "Add a performance secondary")))) }
         @else { (parts::table("Known secondaries", &["Secondary", "State", "Lag", "Last heartbeat", "Clocks apart", "Data", "Actions"], &rows)) }
     }
 }
@@ -278,6 +248,7 @@ fn details(replication: &ReplicationStatus) -> Vec<(&'static str, Markup)> {
     let mut rows = vec![("Mode", text("mode")), ("State in the API", text("state"))];
     if let Some(primary) = replication.primary() {
         rows.extend([
+            ("Primary", html! { (primary.api_addr) }),
             ("Connection", text("connection_state")),
             ("Lag in records", html! { @if primary.is_connected || primary.records > 0 { (primary.records) } @else { "unknown" } }),
             ("Last remote WAL", number("last_remote_wal")),

@@ -1,16 +1,17 @@
-//! Replication status of this cluster, from `sys/replication/performance/status`.
+//! Replication status of this site, from `sys/replication/performance/status`.
 
+use maud::Markup;
 use serde_json::{Map, Value};
 
 use crate::call::ApiCall;
 use crate::page_context::{PageContext, data_of, texts};
-use crate::parts::{StatusStyle, count};
+use crate::parts::{StatusStyle, badge, count};
 
 /// Replication status, which the API returns without a token.
 #[derive(Clone, Debug, Default)]
 pub struct ReplicationStatus(pub Map<String, Value>);
 
-/// Remote cluster, with the state of its link.
+/// Remote site, with the state of its link.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RemoteCluster {
     /// Id of a secondary; empty for the primary.
@@ -21,7 +22,7 @@ pub struct RemoteCluster {
     pub state: String,
     /// Whether the link is connected.
     pub is_connected: bool,
-    /// Whether the cluster is a demoted primary, which waits for a promotion.
+    /// Whether the site is a demoted primary, which waits for a promotion.
     pub is_demoted: bool,
     /// Replication lag in seconds; `None` until the first synchronization is complete.
     pub lag: Option<f64>,
@@ -29,9 +30,7 @@ pub struct RemoteCluster {
     pub records: u64,
     /// Time of the last heartbeat.
     pub heartbeat: String,
-    /// Round-trip time of a heartbeat, in milliseconds.
-    pub round_trip: String,
-    /// Clock skew between the clusters, in milliseconds.
+    /// Clock skew between the sites, in milliseconds.
     pub skew: String,
 }
 
@@ -47,14 +46,8 @@ impl RemoteCluster {
             lag: value["lag_seconds"].as_f64(),
             records: value["lag_records"].as_u64().unwrap_or(0),
             heartbeat: text("last_heartbeat"),
-            round_trip: text("last_heartbeat_duration_ms"),
             skew: text("clock_skew_ms"),
         }
-    }
-    /// Converts a member of `sys/replication/topology`.
-    pub fn of_member(member: &Value) -> Self {
-        let cluster = Self::of(member);
-        Self { is_connected: ["streaming", "syncing"].contains(&cluster.state.as_str()), ..cluster }
     }
     pub fn state_name(&self) -> &str {
         if self.is_connected { state_name(&self.state) } else { "disconnected" }
@@ -120,7 +113,7 @@ impl ReplicationStatus {
     pub fn number(&self, name: &str) -> u64 {
         self.0.get(name).and_then(Value::as_u64).unwrap_or(0)
     }
-    /// Returns the replication state. Before the first synchronization starts, the cluster is idle, which is not an error.
+    /// Returns the replication state. Before the first synchronization starts, the site is idle, which is not an error.
     pub fn state(&self) -> &str {
         if self.is_filling() && self.text("state") == "idle" { "connecting" } else { self.text("state") }
     }
@@ -136,19 +129,19 @@ impl ReplicationStatus {
     pub fn is_alone(&self) -> bool {
         self.mode() == "disabled"
     }
-    /// Reports whether this cluster is a primary.
+    /// Reports whether this site is a primary.
     pub fn is_primary(&self) -> bool {
         self.mode() == "primary"
     }
-    /// Reports whether this cluster is a secondary.
+    /// Reports whether this site is a secondary.
     pub fn is_secondary(&self) -> bool {
         self.mode() == "secondary" || self.is_filling()
     }
-    /// Reports whether the first synchronization is in progress: the cluster serves no requests then.
+    /// Reports whether the first synchronization is in progress: the site serves no requests then.
     pub fn is_filling(&self) -> bool {
         self.mode() == "bootstrapping"
     }
-    /// Reports whether this cluster is a demoted primary without a new primary.
+    /// Reports whether this site is a demoted primary without a new primary.
     pub fn is_demoted(&self) -> bool {
         self.mode() == "secondary" && self.0.contains_key("known_secondaries")
     }
@@ -160,11 +153,28 @@ impl ReplicationStatus {
     pub fn known_secondaries(&self) -> Vec<String> {
         texts(self.0.get("known_secondaries").unwrap_or(&Value::Null))
     }
+    /// Returns the ids of the other sites that have joined the set.
+    pub fn members(&self) -> impl Iterator<Item = &str> {
+        self.0.get("members").and_then(Value::as_array).into_iter().flatten().filter_map(|member| member["id"].as_str())
+    }
+    /// Returns the style and the name of the state of the link to the secondary `id`.
+    fn link_state(&self, id: &str) -> (StatusStyle, String) {
+        match self.secondaries().iter().find(|link| link.id == id) {
+            Some(link) => (link.tone(), link.state_name().to_owned()),
+            None if self.members().any(|member| member == id) => (StatusStyle::Bad, "disconnected".to_owned()),
+            None => (StatusStyle::Plain, "not connected yet".to_owned()),
+        }
+    }
+    /// Renders the state of the link to the secondary `id`.
+    pub fn link_badge(&self, id: &str) -> Markup {
+        let (style, name) = self.link_state(id);
+        badge(style, &name)
+    }
     /// Returns the mode of the paths filter of a secondary; `None` if the secondary gets everything.
     pub fn filter_of(&self, id: &str) -> Option<&str> {
         self.0.get("paths_filters")?.get(id)?.as_str()
     }
-    /// Returns the primary of this cluster, with the state of the link.
+    /// Returns the primary of this site, with the state of the link.
     pub fn primary(&self) -> Option<RemoteCluster> {
         let heard = self.0.get("primaries").and_then(Value::as_array).and_then(|all| all.first()).map(RemoteCluster::of);
         (self.is_secondary() && !self.is_demoted()).then(|| RemoteCluster {
@@ -201,20 +211,9 @@ impl ReplicationStatus {
             "disabled" => StatusStyle::Plain,
             _ => StatusStyle::Busy,
         };
-        let links = self.secondaries();
-        let all = || links.iter().map(RemoteCluster::tone).chain([own]);
+        let ids = self.known_secondaries();
+        let all = || ids.iter().map(|id| self.link_state(id).0).chain([own]);
         [StatusStyle::Bad, StatusStyle::Busy].into_iter().find(|worse| all().any(|tone| tone == *worse)).unwrap_or(own)
-    }
-
-    /// Returns the status as one word.
-    pub fn word(&self) -> &'static str {
-        match self.tone() {
-            StatusStyle::Good => "all is well",
-            StatusStyle::Busy if self.0.is_empty() => "unknown",
-            StatusStyle::Busy => "catching up",
-            StatusStyle::Bad => "needs attention",
-            StatusStyle::Plain => "no replication",
-        }
     }
 
     /// Returns the status as one line for the menu.
@@ -266,6 +265,9 @@ mod tests {
             |status: &str| json!({ "mode": "primary", "state": "running", "known_secondaries": ["eu"], "secondaries": link(status) });
         check(primary("connected"), "Performance Primary", StatusStyle::Good, "1 secondary, no lag");
         check(primary("disconnected"), "Performance Primary", StatusStyle::Bad, "1 secondary, no lag");
+        let unlinked = |members: Value| json!({ "mode": "primary", "state": "running", "known_secondaries": ["eu"], "members": members });
+        check(unlinked(json!([])), "Performance Primary", StatusStyle::Good, "1 secondary, none connected");
+        check(unlinked(json!([{ "id": "eu" }])), "Performance Primary", StatusStyle::Bad, "1 secondary, none connected");
         let secondary = |state: &str, connection: &str, lag: Value| json!({ "mode": "secondary", "state": state, "connection_state": connection, "lag_seconds": lag, "lag_records": 2, "primary_cluster_addr": "https://p:8201" });
         check(
             secondary("stream-wals", "ready", json!(1.25)),

@@ -2,7 +2,7 @@
 
 use crate::support::browser::Browser;
 use crate::support::jobs::{Database, issue, status};
-use crate::support::page::picture;
+use crate::support::page::{light, picture};
 use coffer_testkit::cluster::Cluster;
 
 #[test]
@@ -23,8 +23,16 @@ fn a_failed_job_is_cancelled_and_retried_in_a_browser() {
     issue(node, root, "db/creds/gated", 2);
     assert!(status(node, root, "DELETE sys/mounts/db") >= 400);
     browser.sees("the gate is closed");
+    browser.sees("by root");
+    browser.sees(" UTC");
     browser.is_accessible();
     picture(&browser, "jobs");
+    browser.press("Status");
+    browser.press("Health");
+    browser.sees("Jobs fail at");
+    assert_eq!(light(&browser), "busy");
+    browser.press("Access");
+    browser.press("Jobs");
     browser.press("Cancel");
     browser.sees("The job is cancelled.");
     database.set_gate("open");
