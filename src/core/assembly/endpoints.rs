@@ -56,7 +56,7 @@ impl Services {
             Arc::new(api::KeyShareApi::rekey(share_operations.clone())),
             Arc::new(api::FirstSharesApi(self.seal.clone())),
             Arc::new(api::KeyringApi(self.context.clone())),
-            Arc::new(api::HaApi { context: self.context.clone(), lifecycle: self.lifecycle.clone() }),
+            Arc::new(api::HaApi { context: self.context.clone(), lifecycle: self.lifecycle.clone(), reporter: health_reporter.clone() }),
             Arc::new(api::HealthApi { reporter: health_reporter, replication: self.replication.clone() }),
             Arc::new(api::HoldApi { context: self.context.clone(), mounts: self.mounts.clone(), changed: AtomicU64::new(0) }),
             Arc::new(api::RaftApi {

@@ -1,5 +1,6 @@
 //! The nodes of this cluster, as its active node sees them.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use coffer_health::{Node, NodeState, Process};
@@ -26,6 +27,12 @@ impl HealthReporter {
         let mut nodes = join_all(peers.into_iter().map(|(peer, is_caught_up)| self.node(peer, is_caught_up))).await;
         nodes.sort_by(|a, b| a.name.cmp(&b.name));
         nodes
+    }
+
+    /// Returns the release of each node by its name, except for nodes of 0.2.0 or earlier and those that don't respond.
+    pub(crate) async fn releases(&self, peers: Vec<Peer>) -> BTreeMap<String, String> {
+        let nodes = join_all(peers.into_iter().map(|peer| self.node(peer, true))).await;
+        nodes.into_iter().filter_map(|node| Some((node.name, node.process?.release))).collect()
     }
 
     async fn node(&self, Peer { member, is_voter, .. }: Peer, is_caught_up: bool) -> Node {

@@ -1,6 +1,7 @@
 //! Health endpoints for load balancers, probes and clients: `sys/health`, `sys/leader`, `sys/ha-status`. `http` decides the status code of
 //! each kind of health, and handles query parameters.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -200,7 +201,7 @@ impl LeaderStatus {
 }
 
 /// Response of the active node to `sys/ha-status`. Times of Raft's heartbeats are reported as echoes; clocks are not compared.
-pub fn ha_status(raft: &RaftStatus, contacts: &PeerContacts, now: Timestamp) -> Map<String, Value> {
+pub fn ha_status(raft: &RaftStatus, contacts: &PeerContacts, releases: &BTreeMap<String, String>, now: Timestamp) -> Map<String, Value> {
     let mut peers: Vec<_> = raft.peers.iter().collect();
     peers.sort_by(|a, b| a.member.api_addr.cmp(&b.member.api_addr));
     let nodes: Vec<Value> = peers
@@ -218,7 +219,7 @@ pub fn ha_status(raft: &RaftStatus, contacts: &PeerContacts, now: Timestamp) -> 
                 "clock_skew_ms": 0,
                 "replication_primary_canary_age_ms": 0,
                 "version": API_VERSION,
-                "upgrade_version": API_VERSION,
+                "upgrade_version": releases.get(&peer.member.name).map_or("", String::as_str),
                 "redundancy_zone": "",
             })
         })

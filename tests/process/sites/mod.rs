@@ -24,8 +24,8 @@ mod heavy {
     mod far_behind;
     mod gates;
     mod health;
-    mod restart;
     mod memory;
+    mod restart;
     mod undo;
 }
 mod histories;

@@ -51,6 +51,7 @@ fn a_node_without_contact_is_unhealthy() {
     let members = read(&cluster.nodes[other], &root, "sys/ha-status");
     for node in members["nodes"].as_array().unwrap() {
         assert_eq!(node["last_echo"].is_string(), node["active_node"] == false, "{node}");
+        assert!(node["upgrade_version"].as_str().unwrap().starts_with(env!("CARGO_PKG_VERSION")), "{node}");
     }
     let printed = command(&cluster.nodes[leader], &root, &["operator", "members"]);
     let heartbeat_lines = printed.lines().filter(|line| line.contains("watched-") && line.trim_end().ends_with('Z')).count();
