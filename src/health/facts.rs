@@ -26,7 +26,7 @@ pub struct Site {
     pub copy_of: Option<String>,
     /// The address of its API.
     pub api_address: String,
-    /// Its part in replication.
+    /// The site's part in replication.
     pub state: SiteState,
     /// The reason why the site has not reported its nodes.
     pub error: Option<String>,
@@ -60,15 +60,15 @@ pub struct Site {
     pub drill_until_ms: Option<u64>,
     /// The settings of the set, as this site has them.
     pub settings: Option<Settings>,
-    /// Its background work.
+    /// Jobs, rotations and revocations.
     pub work: Work,
-    /// Its schedules of automated snapshots.
+    /// The schedules of automated snapshots.
     pub backups: Vec<Backup>,
     /// The expiry of the token that promotes its DR secondary.
     pub dr_token_expires_ms: Option<u64>,
     /// The default issuers of its PKI mounts.
     pub issuers: Vec<Expiry>,
-    /// Its nodes, sorted by name.
+    /// The nodes, sorted by name.
     pub nodes: Vec<Node>,
 }
 
@@ -196,7 +196,7 @@ pub struct Node {
     pub name: String,
     /// The address of its API.
     pub api_address: String,
-    /// Its state.
+    /// Role and seal state.
     pub state: NodeState,
     /// Whether it votes in its cluster.
     pub is_voter: bool,
@@ -206,7 +206,7 @@ pub struct Node {
     pub error: Option<String>,
     /// By how much its clock is at least ahead of the active node's. Negative if it is behind.
     pub clock_skew_ms: Option<i64>,
-    /// Its own report. `None` if it is unreachable, or runs an earlier release.
+    /// The node's own report. `None` if it is unreachable, or runs an earlier release.
     pub process: Option<Process>,
 }
 
@@ -242,7 +242,7 @@ pub struct Process {
     pub auto_unseal_error: Option<String>,
     /// The paths of its audit devices that fail.
     pub failing_audit_devices: Vec<String>,
-    /// Its machine.
+    /// Disk, memory and certificates.
     pub machine: Machine,
 }
 

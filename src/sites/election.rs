@@ -43,14 +43,14 @@ pub struct Election {
     pub generation: u64,
 }
 
-/// How a primary that registers has come to its role, apart from an election.
+/// The origin of a registering primary's role, apart from an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Registrant {
-    /// It knows of no predecessor.
+    /// The primary has no known predecessor.
     Incumbent,
     /// The registered primary is now its secondary of this kind.
     Successor(SecondaryKind),
-    /// Its promotion overrides an election.
+    /// A manual promotion overrides an election.
     Overriding,
 }
 

@@ -29,7 +29,7 @@ pub struct Drill {
     pub end_ms: u64,
 }
 
-/// Whether this node is silent. Clones share the state.
+/// The state of a drill on this node. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct Silence(Arc<SilenceState>);
 

@@ -21,9 +21,9 @@ pub struct RootAccount {
 
 /// Another configuration with the same account.
 pub enum AccountUser {
-    /// Its path in the caller's namespace.
+    /// The configuration's path in the caller's namespace.
     Visible(String),
-    /// It is outside the caller's namespace.
+    /// The configuration is outside the caller's namespace.
     Foreign,
 }
 

@@ -21,7 +21,7 @@ fn names_portable_id(request: &Request) -> bool {
     fields.chain([request.path.as_str()]).any(portable::is_portable)
 }
 
-/// When a site catches up for a request.
+/// The point in a request at which a site catches up.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum CatchUpTime {
     Before,

@@ -96,7 +96,7 @@ impl AutoSnapshots {
     /// Replaces this cluster's credentials for the set's configuration `name`.
     ///
     /// # Errors
-    /// If they are invalid, or there is no such configuration.
+    /// If the credentials are invalid, or the configuration doesn't exist.
     pub fn set_credentials(&self, txn: &mut Txn, name: &str, sent: &FieldData) -> Result<(), EngineError> {
         if !txn.exists(&keys::set_snapshot(name))? {
             return Err(EngineError::Invalid(format!(
