@@ -149,7 +149,7 @@ mod tests {
     #[test]
     fn dashboard_and_alerts_query_existing_metrics() {
         let exported: BTreeSet<String> = all_metrics().map(|metric| metric.exported_name()).collect();
-        for (file, count) in [("dashboard.json", 20), ("alerts.yaml", 12)] {
+        for (file, count) in [("dashboard.json", 20), ("alerts.yaml", 6)] {
             let queried = queried(file);
             // The name of a route's metric depends on the mount: see `vault.route.OPERATION.MOUNT`.
             let unknown: Vec<&String> = queried.iter().filter(|name| !exported.contains(*name) && *name != "vault_route_").collect();

@@ -4,7 +4,6 @@ use super::LocalSite;
 use crate::replication::record::{FilterMode, RoleRecord};
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
-use coffer_state_machine::ReplicationRole;
 
 impl LocalSite {
     /// An error for a call that does not apply to the current role. `text` is worded for performance replication, and names calls of the
