@@ -1,10 +1,11 @@
 //! `site drill`: makes a site silent for a time, writes at another one, and reports what an application would have seen.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use coffer_health::{Report, SiteState};
+use coffer_health::{Kind, Report, SiteState};
 use coffer_types::Ttl;
 use serde_json::json;
 
@@ -81,7 +82,7 @@ fn drill(run: &mut Invocation) -> Outcome {
         Client::new(Connection { timeout: WRITE_TIMEOUT, ..observer.connection().clone() }, observer.token().cloned(), None, &run.program);
     let left = |elapsed| format!("writing at {}, {} s left", before.set.observer, total.saturating_sub(elapsed).as_secs());
     let writes = with_line(left, || write_for(&writer, total));
-    let after = with_line(|_| format!("waiting until {site} has returned"), || wait_for_return(&observer, &site))?;
+    let after = with_line(|_| format!("waiting until {site} has returned"), || wait_for_return(&observer, &site, &before))?;
     let stored = observer.find(&ApiCall::list(MOUNT).unwrapped()).map_err(|error| error.during("Error reading the test writes"))?;
     let stored = BTreeSet::from_iter(stored.as_ref().and_then(keys_of).unwrap_or_default());
     let lost = writes.acknowledged.difference(&stored).count();
@@ -120,6 +121,8 @@ fn create_mount(client: &Client) -> Result<(), Failure> {
 
 fn remove_mount(client: &Client) -> Result<(), Failure> {
     let call = ApiCall::delete(format!("sys/mounts/{MOUNT}"));
+    // The retention of test writes is not worth a notice.
+    let client = client.clone().with_notices(Arc::default());
     client.send(&call.unwrapped()).map(drop).map_err(|error| error.during(&format!("Error removing the mount {MOUNT}/")))
 }
 
@@ -148,12 +151,14 @@ fn write_for(client: &Client, duration: Duration) -> Writes {
 }
 
 /// Returns the first report in which `site` has its role again and the set could spare it, or the last one.
-fn wait_for_return(client: &Client, site: &str) -> Result<Report, Failure> {
+fn wait_for_return(client: &Client, site: &str, before: &Report) -> Result<Report, Failure> {
+    let is_ready = |report: &Report| report.problems().all(|finding| finding.name != Kind::FailoverNotReady.name());
+    let has_recovered =
+        |report: &Report| has_returned(report, site) && report.set.may_lose(site).is_ok() && (is_ready(report) || !is_ready(before));
     let deadline = Instant::now() + RETURN_TIMEOUT;
     loop {
         let report = report_of(client);
-        if Instant::now() >= deadline || report.as_ref().is_ok_and(|report| has_returned(report, site) && report.set.may_lose(site).is_ok())
-        {
+        if Instant::now() >= deadline || report.as_ref().is_ok_and(has_recovered) {
             return report;
         }
         sleep(Duration::from_millis(500));

@@ -38,6 +38,8 @@ fn check_state(site: &Site, node: &Node, findings: &mut Findings) {
     let subject = Subject::Node(site, node);
     let name = format!("{} at {}", node.name, site.id);
     match node.state {
+        // The finding of the site covers its nodes.
+        NodeState::Unreachable if site.nodes.iter().all(|other| other.state == NodeState::Unreachable) => {}
         NodeState::Unreachable => {
             let message = format!("{name} does not respond.");
             let advice = format!("Start it. If it is lost, remove it: `coffer operator raft remove-peer {}` at {}.", node.name, site.id);

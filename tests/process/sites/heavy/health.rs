@@ -74,6 +74,5 @@ fn a_dr_secondary_is_listed_and_reports_the_set() {
         assert_eq!(serde_json::Value::from_iter(listed), expected);
     }
     copy.nodes[0].kill();
-    let node = format!("node_unreachable copy 127.0.0.1:{}", copy.nodes[0].port);
-    wait_for_findings(sites[1].active(), &sites[1].token, &["site_unreachable copy", &node]);
+    wait_for_findings(sites[1].active(), &sites[1].token, &["site_unreachable copy"]);
 }
