@@ -2,8 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use serde_json::{Map, Value, json};
 use x509_parser::der_parser::der::parse_der;
 use x509_parser::prelude::{GeneralName, ParsedExtension, X509Certificate};
+
+use coffer_crypto::mac::sha256;
+use coffer_types::object;
+
+/// Field of a token's internal data.
+const KEY_HASH: &str = "key_hash";
 
 /// Subject, alternative names and extensions of a certificate.
 #[derive(Debug, Default)]
@@ -20,6 +27,8 @@ pub(super) struct ClientCertificate {
     serial: String,
     subject_key_id: String,
     authority_key_id: String,
+    /// SHA-256 of the public key, in hexadecimal. Unlike `subject_key_id`, a requester can't choose it.
+    key_hash: String,
 }
 
 impl ClientCertificate {
@@ -30,6 +39,7 @@ impl ClientCertificate {
             organizations: certificate.subject().iter_organization().filter_map(texts).collect(),
             units: certificate.subject().iter_organizational_unit().filter_map(texts).collect(),
             serial: certificate.tbs_certificate.serial.to_string(),
+            key_hash: hex::encode(sha256(certificate.public_key().raw)),
             ..Self::default()
         };
         for extension in certificate.extensions() {
@@ -60,6 +70,16 @@ impl ClientCertificate {
         let others = [&self.uris, &self.dns_names, &self.emails].into_iter().flatten();
         let named = [&self.common_name].into_iter().chain(others).find(|name| !name.is_empty());
         named.map_or("", String::as_str)
+    }
+
+    /// Returns the internal data of the issued token.
+    pub(super) fn internal_data(&self) -> Map<String, Value> {
+        object(json!({ KEY_HASH: self.key_hash }))
+    }
+
+    /// Reports whether this certificate has the key of a token's login. Tokens of release 0.2.0 don't record their key.
+    pub(super) fn has_key_of(&self, internal: &Map<String, Value>) -> bool {
+        internal.get(KEY_HASH).is_none_or(|hash| *hash == self.key_hash)
     }
 
     /// Returns the metadata of the issued token.

@@ -133,6 +133,7 @@ fn grant(call: &Call<'_>, storage: &mut Storage<'_>, name: &str, role: &Role, cl
         alias: client.alias().to_owned(),
         alias_metadata: if Config::load(storage)?.enable_identity_alias_metadata { metadata.clone() } else { Default::default() },
         metadata,
+        internal: client.internal_data(),
         ..role.token.grant()
     })
 }
@@ -142,7 +143,9 @@ pub(super) fn check_renewal(engine: &Cert, holder: &RenewalRequest<'_>, storage:
     let role = role_of(holder, storage)?;
     if !Config::load(storage)?.disable_binding {
         let client = Client::of(engine, holder.connection, holder.now, storage)?;
-        let judged = client.and_then(|mut client| client.judge(&role).map(|_| client.identity.is_of(holder.meta)));
+        let judged = client.and_then(|mut client| {
+            client.judge(&role).map(|_| client.identity.is_of(holder.meta) && client.identity.has_key_of(holder.internal))
+        });
         if !judged.map_err(|refusal| refusal.into_error(engine))? {
             return Err(EngineError::invalid("client identity during renewal not matching client identity used during login"));
         }

@@ -401,7 +401,13 @@ async fn a_fetched_list_replaces_only_an_older_one_of_the_same_issuer() {
 #[tokio::test]
 async fn a_renewal_requires_the_certificate_of_the_login() {
     let root = Party::alone(authority("Root"));
-    let (own, same_name) = (root.issue(numbered("a", 1)), root.issue(numbered("a", 2)));
+    let with_key_id = |serial| {
+        let mut params = numbered("a", serial);
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.key_identifier_method = rcgen::KeyIdMethod::PreSpecified(vec![7; 20]);
+        root.issue(params)
+    };
+    let (own, same_name, same_key_id) = (with_key_id(1), root.issue(numbered("a", 2)), with_key_id(3));
     let mut harness = trusting(&root.pem, json!({ "token_policies": "p", "token_ttl": "1h" })).await;
     let grant = log_in(&mut harness, &[&own], json!({})).await.unwrap();
     let renew = |harness: &Harness, certificates: &[&Party]| {
@@ -419,6 +425,7 @@ async fn a_renewal_requires_the_certificate_of_the_login() {
     harness.call(Update, "certs/app", json!({ "token_ttl": "2h" })).await.unwrap();
     assert_eq!(renew(&harness, &[&own]), Ok(Ttl(7200)));
     assert_eq!(renew(&harness, &[&same_name]), Err(OTHER.to_owned()));
+    assert_eq!(renew(&harness, &[&same_key_id]), Err(OTHER.to_owned()));
     assert_eq!(renew(&harness, &[]), Err(UNKNOWN.to_owned()));
     harness.call(Update, "crls/root", json!({ "crl": root.revokes(&[1], 1) })).await.unwrap();
     assert_eq!(renew(&harness, &[&own]), Err(UNMET.to_owned()));
