@@ -7,8 +7,9 @@ use serde_json::Value;
 
 use super::request_fields::{texts, writes_below};
 
-/// GitHub's maps of teams and users have `value`.
-const POLICY_FIELDS: [&str; 4] = ["token_policies", "policies", "unregistered_user_policies", "value"];
+const POLICY_FIELDS: [&str; 3] = ["token_policies", "policies", "unregistered_user_policies"];
+
+const BUILT_IN_POLICIES: [&str; 4] = ["default", "root", "response-wrapping", "control-group"];
 
 /// The access that successful requests have created.
 #[derive(Default)]
@@ -40,12 +41,15 @@ impl AccessCheck {
             self.assign(&response["auth"]["policies"]);
         } else if response["auth"].is_null() && writes_below(fields, &["auth/", "identity/"]) {
             POLICY_FIELDS.iter().for_each(|name| self.assign(&fields["data"][name]));
+            if writes_below(fields, &["/map/teams/", "/map/users/"]) {
+                self.assign(&fields["data"]["value"]);
+            }
         }
     }
 
     fn assign(&mut self, policies: &Value) {
         let names = texts(policies).join(",").to_lowercase();
-        self.assigned_policies.extend(names.split(',').map(|name| name.trim().to_owned()));
+        self.assigned_policies.extend(names.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned));
     }
 
     pub fn check(&self) -> anyhow::Result<()> {
@@ -55,6 +59,13 @@ impl AccessCheck {
             has_policy || self.has_other_source,
             "no client could ever get a permission: no user, role or group has a policy that a request has written. \
              Check the spelling of token_policies, and the names in it"
+        );
+        let unwritten = self.assigned_policies.difference(&self.written_policies).map(String::as_str);
+        let missing: Vec<&str> = unwritten.filter(|name| !BUILT_IN_POLICIES.contains(name)).collect();
+        ensure!(
+            missing.is_empty() || self.has_other_source,
+            "these policies are assigned, but no request has written them: {}. Correct their names, or write them",
+            missing.join(", ")
         );
         Ok(())
     }
@@ -76,7 +87,8 @@ mod tests {
 
     #[test]
     fn a_written_policy_must_reach_a_client() {
-        assert!(passes("auth/a/users/u", &json!({"token_policies": "other, ADMIN"}), &Value::Null));
+        assert!(passes("auth/a/users/u", &json!({"token_policies": "default, ADMIN"}), &Value::Null));
+        assert!(!passes("auth/a/users/u", &json!({"token_policies": "supper, admin"}), &Value::Null));
         assert!(passes("auth/a/map/teams/t", &json!({"value": "admin"}), &Value::Null));
         assert!(passes("identity/group", &json!({"policies": ["admin"]}), &Value::Null));
         assert!(passes("sys/policy/default", &Value::Null, &Value::Null));

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::access::AccessCheck;
 use super::evaluate::Evaluator;
-use super::request_fields::{is_read, texts, writes_below};
+use super::request_fields::{is_read, rotates_root, texts, writes_below};
 use crate::server::config::{InitializeStanza, RequestStanza};
 use crate::server::node::Node;
 use coffer_core::{NodeState, RawRequest, RequestServer as _};
@@ -56,6 +56,12 @@ impl Runner<'_> {
             return Ok(());
         }
         let fields = self.evaluator.evaluate(&request.fields)?;
+        // An incomplete cluster is discarded, and with it the only copy of a rotated credential.
+        ensure!(
+            !rotates_root(&fields),
+            "rotate-root is refused here, because a later failure would lose the new credential. \
+             Set rotation_period in the configuration, or rotate once the cluster runs"
+        );
         tracing::info!(initialize, request = request.name, "self-initialization runs a request");
         let (status, response) = self.send(&fields).await?;
         let mut redactor = self.evaluator.redactor.clone();

@@ -126,3 +126,10 @@ fn a_typing_error_that_leaves_the_administrator_without_a_policy_is_refused() {
     node.start();
     login(&node);
 }
+
+#[test]
+fn the_rotation_of_a_root_credential_is_refused() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = single(folder.path(), r#"initialize "a" { request "b" { operation = "update" path = "db/rotate-root/pg" } }"#);
+    check_failure(&mut node, "rotate-root is refused");
+}
