@@ -1,19 +1,21 @@
 //! A restore keeps the present credentials for external systems. Those of the snapshot may no longer be valid.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use serde_json::Value;
 
 use super::Snapshots;
-use crate::base::WriteError;
+use crate::base::{WriteError, keys};
+use crate::mounts::{MountTombstone, MountedEngine, all_paths, split_class};
 use coffer_barrier::{Keyring, decrypt_value};
 use coffer_pool::run_blocking;
 use coffer_sdk::EngineError;
 use coffer_sdk::root_rotation::stored_credentials;
 use coffer_snapshot::SnapshotError;
 use coffer_storage::restore::ChunkReader;
-use coffer_types::RowKey;
+use coffer_types::{Namespace, RowKey, Scope};
 
 /// Maximum number of paths in a message.
 const NAMED_MAX: usize = 20;
@@ -57,22 +59,24 @@ impl Snapshots {
     /// Compares the present credentials with those of `upload`. No rotation may run until the restore is applied.
     pub(super) async fn newer_credentials(&self, upload: &str, keyring: &Keyring) -> Result<NewerCredentials, EngineError> {
         let router = self.mounts.router()?;
+        let disabled = self.disabled_mounts()?;
         let mut present = BTreeMap::new();
-        for mounted in router.scheduled() {
+        for mounted in router.scheduled().map(Arc::as_ref).chain(&disabled) {
             let Some((kind, backend)) = mounted.engine() else { continue };
             let Some(engine) = backend.engine().root_credential() else { continue };
             let (mount, mut txn) = (&mounted.mount, self.ctx.begin().map_err(WriteError::from)?);
             let key = |row: &String| RowKey::new(mount.scope, format!("{}/{row}", mount.id));
             for credential in stored_credentials(engine, &mut txn.storage(&mount.id, mount.scope, kind.local))? {
                 let job_keys: Vec<RowKey> = credential.job_rows.iter().map(key).collect();
-                present.insert(key(&credential.row), (format!("{}{}", mount.path, credential.row), credential, job_keys));
+                let is_in_use = credential.is_irreplaceable && router.by_id(mount.id.as_str()).is_some();
+                present.insert(key(&credential.row), (format!("{}{}", mount.path, credential.row), is_in_use, credential, job_keys));
             }
         }
         let earlier = self.read_rows(upload, present.keys().cloned().collect()).await?;
         let mut newer = NewerCredentials::default();
-        for (key, (path, credential, job_keys)) in present {
+        for (key, (path, is_in_use, credential, job_keys)) in present {
             let Some(ciphertext) = earlier.get(&key) else {
-                newer.dropped.extend(credential.is_irreplaceable.then_some(path));
+                newer.dropped.extend(is_in_use.then_some(path));
                 continue;
             };
             let row: Value = serde_json::from_slice(decrypt_value(keyring, &key, ciphertext)?.expose()).unwrap_or_default();
@@ -83,6 +87,23 @@ impl Snapshots {
             }
         }
         Ok(newer)
+    }
+
+    /// Returns the disabled mounts whose rows may be retained: the snapshot may enable them again.
+    fn disabled_mounts(&self) -> Result<Vec<MountedEngine>, EngineError> {
+        let namespaces = self.ctx.namespaces()?;
+        let mut txn = self.ctx.begin().map_err(WriteError::from)?;
+        let mut mounts = Vec::new();
+        for scope in [Scope::Shared, Scope::Local] {
+            for key in all_paths(&txn, &keys::mount_tombstones(scope))? {
+                let Some(MountTombstone { namespace, path, row }) = txn.get_json(&key)? else { continue };
+                let deleted = || Arc::new(Namespace { id: namespace.clone(), path: String::new() });
+                let namespace = namespaces.by_id(&namespace).cloned().unwrap_or_else(deleted);
+                let (class, path) = split_class(namespace.relative(&path));
+                mounts.extend(self.mounts.open(scope, &namespace, class, path, row));
+            }
+        }
+        Ok(mounts)
     }
 
     /// Returns the ciphertexts that `upload` has for the sorted `keys`.

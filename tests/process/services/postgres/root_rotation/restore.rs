@@ -47,6 +47,20 @@ fn a_restore_keeps_newer_passwords_or_is_refused() {
 }
 
 #[test]
+fn a_restore_keeps_the_newer_password_of_a_mount_that_the_history_retains() {
+    let folder = tempfile::tempdir().unwrap();
+    let backup = folder.path().join("backup");
+    let cluster = Cluster::start(folder.path(), "first", 1);
+    let (node, root, _server) = (cluster.active(), &cluster.root, start_database(&cluster));
+    node.put_ok("sys/config/history", root, &json!({"retention": "72h"}));
+    snapshot(&cluster, &["save"], &backup, 0);
+    node.put_ok(ROTATE, root, &json!({}));
+    node.must("DELETE", "sys/mounts/database", root, &json!({})).unwrap();
+    assert!(snapshot(&cluster, &["restore"], &backup, 0).contains(DATABASE));
+    wait_until("the mount is restored", TIMEOUT, || matches!(node.get("database/creds/app", root), Some((200, _))));
+}
+
+#[test]
 fn copies_rotate_nothing_and_a_held_one_revokes_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let backup = folder.path().join("backup");
