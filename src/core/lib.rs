@@ -28,7 +28,7 @@ pub mod testing;
 pub use access::quota::clients::RateLimitResult;
 pub use api::{CoreOptions, StandbyReads, UnauthenticatedAccess, log_stream, takes_snapshot};
 pub use assembly::CoreDeps;
-pub use base::{AuthInfo, CommitError, NodeContext, NodeState, RequestError, Response, WrapInfo, WriteError};
+pub use base::{AuthInfo, CommitError, NodeContext, NodeState, RequestError, Response, WaitTimes, WrapInfo, WriteError};
 pub use coffer_plugin::PluginFile;
 pub use coffer_raft::Peer as ActiveNode;
 pub use coffer_replication::AuditTrialResult;

@@ -2,9 +2,11 @@
 
 use std::borrow::Cow;
 
+use tokio::time::Instant;
+
 use super::parse::{self, RequestHead};
 use super::status;
-use coffer_core::{Arrival, Core, RawRequest, RawResponse};
+use coffer_core::{Arrival, Core, RawRequest, RawResponse, WaitTimes};
 
 /// Runs `work`, whose result may contain a `response`.
 ///
@@ -21,8 +23,10 @@ pub(super) async fn run<F: Future + Unpin>(
     let namespace = parse::namespace(raw).unwrap_or_default();
     let path = if namespace.is_empty() { Cow::Borrowed(head.path.as_str()) } else { Cow::Owned(namespace + head.path.as_str()) };
     let arrival = Arrival { operation: head.operation, path: &path, query: &head.query, body_bytes: raw.body.len(), remote: &raw.remote };
+    let arrived = Instant::now();
     let slot = core.acquire_slot(&arrival, || parse::token(raw).ok()?).await;
-    let output = slot.map_err(|error| status::error_response(&error, true).into_raw())?.run(work).await;
+    let slot = slot.map_err(|error| status::error_response(&error, true).into_raw())?;
+    let output = WaitTimes::scope(arrived.elapsed(), slot.run(work)).await;
     if let Some(response) = response(&output).filter(|response| response.status == 200) {
         core.record_response_size(&arrival, response.body.len());
     }

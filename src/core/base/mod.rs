@@ -30,6 +30,7 @@ mod rounds;
 mod row_cache;
 pub mod row_locks;
 mod row_value;
+mod wait_times;
 
 pub use active_node_service::{ActiveNodeService, BackgroundTask, LoopService, StartError};
 pub use byte_cache::{ByteCache, scale_byte_caches, text_bytes};
@@ -54,3 +55,4 @@ pub use response::{AuthInfo, ErrorStatus, RequestError, Response, WrapInfo};
 pub use rounds::Rounds;
 pub use row_cache::{CacheRegistry, DerivedState, RowCache, RowSet};
 pub use row_value::{RowValue, RowVersion, VersionedValue};
+pub use wait_times::{WaitCause, WaitTimer, WaitTimes};

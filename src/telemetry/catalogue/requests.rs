@@ -84,6 +84,11 @@ pub const REQUESTS: &[Metric] = &[
         "entries",
         "Tokens, leases and external tasks that are due, and wait for a worker or an external system.",
     ),
+    counter(
+        "coffer_slow_requests_total",
+        "requests",
+        "Requests of a second or more on the active node, by the `cause` of most of that time.",
+    ),
     gauge("coffer_jobs", "jobs", "Jobs on the active node, by `state`."),
     gauge("coffer_history_bytes", "bytes", "Estimated size of the history that this cluster writes: on a secondary, only the local one."),
     counter("coffer_history_evicted_bytes_total", "bytes", "History that `max_bytes` has removed before the end of its retention."),

@@ -62,6 +62,7 @@ mod self_init;
 mod set_snapshots;
 mod setup;
 mod site_addr;
+mod slow_requests;
 mod snapshots;
 mod staleness;
 mod standby_reads;

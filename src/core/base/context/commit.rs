@@ -11,6 +11,7 @@ use crate::base::combining::{Combiner, Combining, GroupOutcome};
 use crate::base::footprint::{Footprint, TrackedWrite};
 use crate::base::portable;
 use crate::base::row_locks::RowLockGuard;
+use crate::base::{WaitCause, WaitTimer};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_pool::holding_slot;
 use coffer_raft::CommitError;
@@ -119,12 +120,16 @@ impl NodeContext {
                 .gate()
                 .filter(|gate| write.is_strict() || gate.lacks_primary_lease(write.scope) || gate.lacks_confirmation(write.scope))
         {
+            let _wait = WaitTimer::start(WaitCause::OtherSites);
             gate.admit(write.scope, write.is_strict()).await?;
         }
         let rows = self.row_locks.rows_to_lock(txn.written_rows());
+        let lock_wait = WaitTimer::start(WaitCause::Queue);
         if !self.row_locks.acquire(rows, row_lock).await {
             return Ok(None);
         }
+        drop(lock_wait);
+        let _wait = WaitTimer::start(WaitCause::Disk);
         if !write_ahead.is_empty() && (must_join || !self.commit_all(term, write_ahead, now, row_lock).await?) {
             return Ok(None);
         }

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use super::{NodeContext, RemoteCommit, SiteSet, WriteError};
 use crate::base::combining::GroupOutcome;
 use crate::base::row_locks::RowLockGuard;
-use crate::base::{Combining, CommitError, Footprint, Placement, keys, portable};
+use crate::base::{Combining, CommitError, Footprint, Placement, WaitCause, WaitTimer, keys, portable};
 use coffer_barrier::{BarrierError, SharedPart, Txn, Write, decrypt_value};
 use coffer_sdk::{EngineError, Mount};
 use coffer_state_machine::{Batch, Precondition, WalPositions};
@@ -71,6 +71,7 @@ impl NodeContext {
         row_lock: &mut RowLockGuard,
     ) -> Result<Option<WalPositions>, WriteError> {
         if self.is_forwarded(&txn) {
+            let _wait = WaitTimer::start(WaitCause::OtherSites);
             return self.commit_forwarded(term, combining, txn, now, row_lock).await;
         }
         let needs_confirmation = txn.needs_confirmation();
@@ -80,6 +81,7 @@ impl NodeContext {
         let positions = self.propose(term, combining, txn, now, row_lock).await?;
         drop(permit);
         if needs_confirmation && positions.is_some() {
+            let _wait = WaitTimer::start(WaitCause::OtherSites);
             self.sites()?.confirm().await?;
         }
         Ok(positions)

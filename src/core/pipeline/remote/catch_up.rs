@@ -4,7 +4,7 @@ use tokio::time::sleep;
 
 use super::freshness::Freshness;
 use crate::access::token::{TokenError, id};
-use crate::base::{NodeState, Placement, RequestError, SiteSet as _, keys, portable};
+use crate::base::{NodeState, Placement, RequestError, SiteSet as _, WaitCause, WaitTimer, keys, portable};
 use crate::pipeline::prepare::{AuthorizedRequest, RequestContext, RequestOrigin, RouteTarget};
 use coffer_barrier::Txn;
 use coffer_sdk::{CatchUp, EngineError, Request, Revocation, Route};
@@ -121,6 +121,7 @@ impl Freshness {
 
     /// Waits until this site has all acknowledged writes, also across a failover.
     pub async fn until_current(&self) -> Result<(), RequestError> {
+        let _wait = WaitTimer::start(WaitCause::OtherSites);
         let caught_up = async {
             while !self.sites.is_cut_off() {
                 // A promotion restarts the services of this node. The request begins again afterwards.

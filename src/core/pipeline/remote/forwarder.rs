@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::call::PrimaryCall;
-use crate::base::{NodeContext, NodeState, RequestError, prove_sync};
+use crate::base::{NodeContext, NodeState, RequestError, WaitCause, WaitTimer, prove_sync};
 use crate::node::lifecycle::Lifecycle;
 use crate::replication::{
     ForwardError, Offer, PrimaryCircuitBreaker, PrimaryWriteRequest, PrimaryWriteResponse, SyncGate, Upstream, Urgency,
@@ -44,6 +44,7 @@ prove_sync!(PrimaryForwarder: context, lifecycle, upstream, circuit_breaker, app
 impl PrimaryForwarder {
     /// Sends a call, which no other node can repeat.
     pub async fn call(&self, call: &PrimaryCall) -> Result<PrimaryWriteResponse, RequestError> {
+        let _wait = WaitTimer::start(WaitCause::OtherSites);
         let may_restart = false;
         let message = self.with_offer(call.encode());
         let is_lease_change = matches!(call, PrimaryCall::Commit(writes) if writes.needs_confirmation);
@@ -58,6 +59,7 @@ impl PrimaryForwarder {
     /// Returns the response of the primary, once it may reach the client. If another node or this cluster must run the request by now, the
     /// request starts again, if it `may_restart`: not after a use of its token was consumed.
     pub async fn forward(&self, message: PrimaryWriteRequest, may_restart: bool) -> Result<PrimaryWriteResponse, RequestError> {
+        let _wait = WaitTimer::start(WaitCause::OtherSites);
         let response = self.send(self.with_offer(message), may_restart).await?;
         self.confirm(response, None).await
     }
@@ -163,6 +165,7 @@ impl PrimaryForwarder {
     /// Waits until the shared history of this cluster reaches `position`. Returns false after a timeout, or if the history diverged, as in a
     /// cluster that was promoted.
     pub async fn wait_until_replicated(&self, position: Position) -> bool {
+        let _wait = WaitTimer::start(WaitCause::OtherSites);
         // The positions of a filtered copy are not those of its primary.
         let is_filtered = || self.context.store.positions().performance.is_filtered();
         self.wait_until_applied(position.wal).await && (is_filtered() || self.gate.has_record(position))
@@ -170,6 +173,7 @@ impl PrimaryForwarder {
 
     /// Waits until the shared writes up to `index` are applied. Returns false after a timeout.
     pub async fn wait_until_applied(&self, index: WalIndex) -> bool {
+        let _wait = WaitTimer::start(WaitCause::OtherSites);
         let mut applied = self.applied.clone();
         let reached = async {
             while self.context.store.positions().performance.wal < index {

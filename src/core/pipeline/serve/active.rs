@@ -8,7 +8,7 @@ use futures::future::{BoxFuture, join};
 use super::Pipeline;
 use super::repetition::{is_idempotent, is_repeated, not_repeatable};
 use crate::base::row_locks::RowLockGuard;
-use crate::base::{CommitError, Footprint, NodeState, RequestError, Response, WriteError};
+use crate::base::{CommitError, Footprint, NodeState, RequestError, Response, WaitCause, WaitTimer, WriteError};
 use crate::pipeline::prepare::path_rules::{check_without_clients, is_of_replication};
 use crate::pipeline::prepare::{
     ApprovalSource, AuditTrail, Authorization, AuthorizedRequest, Leadership, Preparer, RequestContext, RequestOrigin, ResumedRequest,
@@ -258,6 +258,7 @@ impl Pipeline {
         if matches!(outcome, Err(RequestError::NoActive | RequestError::Sealed | RequestError::Write(WriteError::Commit(_)))) {
             return;
         }
+        let _wait = WaitTimer::start(WaitCause::OtherSites);
         match self.gate.confirm(footprint).await {
             Ok(warning) => outcome.iter_mut().for_each(|response| response.warnings.extend(warning.clone())),
             Err(error) => *outcome = Err(error),

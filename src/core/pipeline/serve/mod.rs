@@ -7,6 +7,7 @@ mod plugin;
 mod recover;
 mod repetition;
 mod secondary;
+mod slow_requests;
 mod standby;
 
 use std::sync::Arc;
@@ -69,7 +70,9 @@ impl Pipeline {
         if let Ok(response) = &mut served {
             self.client_indexes.add_client_index(&request, response);
         }
-        self.durations.record(coffer_telemetry::millis(began.elapsed()));
+        let duration = began.elapsed();
+        self.durations.record(coffer_telemetry::millis(duration));
+        self.report_if_slow(&request, duration);
         served
     }
 

@@ -5,7 +5,7 @@
 use super::Stages;
 use super::wrap::WrapRequest;
 use crate::base::row_locks::RowLockGuard;
-use crate::base::{RequestError, Response};
+use crate::base::{RequestError, Response, WaitCause, WaitTimer};
 use crate::pipeline::prepare::AuthorizedRequest;
 use coffer_sdk::Reply;
 
@@ -60,7 +60,9 @@ impl Stages {
         }
         // The task writes to the same rows in transactions of its own: release the locks first, to avoid a deadlock.
         row_lock.release();
+        let wait = WaitTimer::start(WaitCause::External);
         let result = self.leases.run_task(&task.id).await.map_err(RequestError::External)?;
+        drop(wait);
         if task.completes_response() {
             response.data.get_or_insert_default().extend(result);
             self.wrap_committed(request, wrapping, response).await?;
