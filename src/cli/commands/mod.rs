@@ -9,6 +9,7 @@ mod data;
 mod debug;
 mod drill;
 mod events;
+mod explain;
 mod generate_config;
 mod health;
 mod history;
@@ -89,6 +90,7 @@ pub const TABLES: &[&[Command]] = &[
     pki::relation::COMMANDS,
     plugin::COMMANDS,
     policy::COMMANDS,
+    explain::COMMANDS,
     recover::COMMANDS,
     replication::COMMANDS,
     secrets::COMMANDS,

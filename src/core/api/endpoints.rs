@@ -3,10 +3,10 @@
 use std::fmt;
 use std::sync::Arc;
 
+use super::ExplanationsApi;
 use super::SpecsApi;
-use crate::access::policy::PolicyStore;
 use crate::base::SystemBackend;
-use crate::mounts::{MountBackend, MountTable};
+use crate::mounts::MountBackend;
 use coffer_sdk::{Captures, Operation, Route, RouteError};
 
 /// Areas of the API that belong to the core.
@@ -25,16 +25,19 @@ impl fmt::Debug for CoreEndpoints {
 }
 
 impl CoreEndpoints {
-    /// Creates the table. Adds the endpoints that describe the API, which need the mount table and the policies.
+    /// Creates the table. Adds the endpoints that describe the API and explain its decisions, which need the table itself.
     pub fn new(
         mut system: Vec<Arc<dyn SystemBackend>>,
         token: Vec<Arc<dyn SystemBackend>>,
         identity: Vec<Arc<dyn SystemBackend>>,
         node_routes: Vec<&'static Route>,
-        (mounts, policies): (Arc<MountTable>, Arc<PolicyStore>),
+        mut explanations: ExplanationsApi,
     ) -> Arc<Self> {
         Arc::new_cyclic(|endpoints| {
+            let (mounts, policies) = (explanations.mounts.clone(), explanations.policies.clone());
+            explanations.endpoints = endpoints.clone();
             system.push(Arc::new(SpecsApi { mounts, policies, endpoints: endpoints.clone() }));
+            system.push(Arc::new(explanations));
             Self { system, token, identity, node_routes }
         })
     }

@@ -104,6 +104,13 @@ impl Services {
         let token = api::TokenApi::new(tokens.clone(), policies.clone(), self.mounts.clone(), identities.clone());
         let oidc = self.mounts.oidc.clone();
         let identity = api::identity::areas(OidcApi { oidc, tokens, identities }, &self.mounts, &self.mfa, self.context.clone());
-        CoreEndpoints::new(system, vec![Arc::new(token)], identity, node_routes, (self.mounts.clone(), policies))
+        let explanations = api::ExplanationsApi {
+            mounts: self.mounts.clone(),
+            policies,
+            tokens: self.tokens.clone(),
+            identities: self.identities.clone(),
+            endpoints: std::sync::Weak::new(),
+        };
+        CoreEndpoints::new(system, vec![Arc::new(token)], identity, node_routes, explanations)
     }
 }

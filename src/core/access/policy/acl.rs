@@ -21,7 +21,7 @@ pub struct Acl {
     root: Vec<String>,
     pub(super) rules: RuleLayers,
     /// Rules that don't apply, because the ACL has no entity.
-    templates: Vec<Arc<TemplatedRule>>,
+    pub(super) templates: Vec<Arc<TemplatedRule>>,
     /// Templated rules whose values aren't valid in a path, by the text before the first placeholder. They may cover any path below it, and
     /// so limit what other rules allow there.
     unresolved: Vec<(String, Rule)>,

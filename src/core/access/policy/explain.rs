@@ -1,5 +1,7 @@
 //! Explains decisions of an ACL to people: the rule that decides on a path, and the policies that contain it. Pure.
 
+use std::cmp::Reverse;
+
 use super::acl::Acl;
 use super::capability::Capability;
 use super::parameters::Constraints;
@@ -23,7 +25,38 @@ pub struct Explanation {
     pub policies: Vec<String>,
 }
 
+/// Returns how many parts of `pattern` appear in `path`, in their order, and the length of their common beginning.
+fn similarity(pattern: &str, path: &str) -> (usize, usize) {
+    let mut parts = path.split('/');
+    let mut common = 0;
+    for part in pattern.split('/').map(|part| part.trim_end_matches('*')).filter(|part| !matches!(*part, "" | "+")) {
+        let mut rest = parts.clone();
+        if rest.any(|other| other == part) {
+            parts = rest;
+            common += 1;
+        }
+    }
+    (common, pattern.bytes().zip(path.bytes()).take_while(|(ours, theirs)| ours == theirs).count())
+}
+
 impl Acl {
+    /// Returns the rule that allows `operation` on the path below `folder` that is most like `path`, with its policies.
+    pub fn nearest_rule(&self, operation: Operation, folder: &str, path: &str) -> Option<(String, Vec<String>)> {
+        let needed = Capability::needed(operation)?;
+        let allows = |rule: &Rule| !rule.capabilities.is_denied() && rule.capabilities.has(needed);
+        let candidates = self.rules.all().filter(|(pattern, rule)| pattern.starts_with(folder) && allows(rule));
+        let (pattern, rule) = candidates.max_by_key(|(pattern, _)| (similarity(pattern, path), Reverse(pattern.clone())))?;
+        Some((pattern.into_owned(), rule.policies.clone()))
+    }
+
+    /// Reports whether a templated rule may match `path` for some entity.
+    pub fn has_template_for(&self, path: &str) -> bool {
+        let path = path.to_lowercase();
+        self.templates
+            .iter()
+            .any(|templated| path.starts_with(&templated.beginning.split(['+', '*']).next().unwrap_or_default().to_lowercase()))
+    }
+
     /// Explains whether `operation` is allowed on `path`.
     pub fn explain(&self, operation: Operation, path: &str) -> Explanation {
         if self.is_root {

@@ -3,6 +3,7 @@
 //! The screen reads the caller and each policy with the token of the signed-in user, and shows no result if one of them is unreadable.
 
 mod caller;
+mod who_can;
 
 use maud::{Markup, html};
 
@@ -78,6 +79,7 @@ async fn result(ctx: &PageContext<'_>, auth: &[mounts::Mount], path: &str) -> Ma
         Err(error) => return parts::notice(StatusStyle::Bad, html! { strong { "No result: " } (error) }),
     };
     let engines = mounts::all(ctx, false).await.unwrap_or_default();
+    let holders = who_can::section(ctx, operation, path).await;
     let missing: Vec<&String> = caller.policies.iter().filter(|name| !texts.iter().any(|(known, _)| known == *name)).collect();
     html! {
         @if let Some(better) = policy_hints::reachable(path, &engines) {
@@ -96,6 +98,7 @@ async fn result(ctx: &PageContext<'_>, auth: &[mounts::Mount], path: &str) -> Ma
             @for name in &missing { p.help { "The policy " strong { (name) } " does not exist and allows nothing." } }
             @for text in &caller.notes { p.help { (text) } }
         }
+        (holders)
     }
 }
 
