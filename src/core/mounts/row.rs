@@ -198,6 +198,12 @@ impl fmt::Debug for MountedEngine {
 }
 
 impl MountedEngine {
+    /// Returns the complete path of `below` in lower case, without blanks around names.
+    pub(crate) fn lower_case_path(&self, below: &str) -> String {
+        let below = below.to_lowercase().split('/').map(str::trim).collect::<Vec<_>>().join("/");
+        format!("{}{below}", self.mount.path.to_lowercase())
+    }
+
     /// Reports whether the engine has a periodic function, or a root credential to rotate.
     pub(super) fn is_scheduled(&self) -> bool {
         self.engine().is_some_and(|(kind, backend)| kind.interval.is_some() || backend.engine().root_credential().is_some())

@@ -57,8 +57,10 @@ pub use auto_failover::AutoFailoverService;
 pub use coffer_replication::AuditTrialResult;
 pub use controller::{OutageReturnConfig, OutageReturnService};
 pub use divergence::{Divergence, DivergenceApi, TimelineService};
+pub(crate) use divergence::{TAKE_OVER, check_hand_over};
 pub use dry_run::DRY_RUN;
 pub use feature_usage::FeatureUsage;
+pub(crate) use filter::SecondaryFilter;
 pub use gate::{SyncGate, Urgency};
 pub use peers::PrimaryCircuitBreaker;
 pub use protocol::{

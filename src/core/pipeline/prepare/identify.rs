@@ -6,11 +6,12 @@ use super::Preparer;
 use super::audit_trail::AuditTrail;
 use super::context::{RequestContext, RequestOrigin};
 use super::path_rules::is_operational;
-use super::route::RoutedRequest;
+use super::route::{RoutedRequest, TargetHandler};
 use crate::access::token::{TokenEntry, TokenError, ValidToken};
 use crate::base::RequestError;
+use crate::replication::{SecondaryFilter, TAKE_OVER, check_hand_over};
 use coffer_barrier::Txn;
-use coffer_sdk::{Access, Caller, EngineError, WriteScope};
+use coffer_sdk::{Access, Caller, EngineError, Request, WriteScope};
 use coffer_types::{Scope, Timestamp};
 
 /// Authenticated identity of a request.
@@ -46,7 +47,7 @@ impl Preparer {
         trail.set_mount(&routed);
         self.record_route(ctx.request, &routed);
         if let RequestOrigin::Secondary { id, .. } = ctx.origin {
-            self.check_forwarded(id, &routed)?;
+            self.check_forwarded(id, ctx.request, &routed)?;
         }
         let identity = self.authenticate(txn, ctx, &routed)?;
         trail.set_identity(&identity);
@@ -54,14 +55,12 @@ impl Preparer {
     }
 
     /// Rejects requests of the secondary `id` other than shared writes.
-    fn check_forwarded(&self, id: &str, routed: &RoutedRequest<'_>) -> Result<(), RequestError> {
+    fn check_forwarded(&self, id: &str, request: &Request, routed: &RoutedRequest<'_>) -> Result<(), RequestError> {
         if !self.context.store.role().is_primary() {
             return Err(RequestError::NoActive);
         }
-        if routed.route().is_some_and(|route| route.spans_mounts)
-            && self.replication.filters.filter_of(id).map_err(EngineError::Unavailable)?.is_some()
-        {
-            return Err(EngineError::invalid("this site has a paths filter: undo and purge shared data at a site without one").into());
+        if let Some(filter) = self.replication.filters.filter_of(id).map_err(EngineError::Unavailable)? {
+            check_filter(&filter, request, routed)?;
         }
         let is_shared = routed.scope() == Scope::Shared
             && routed.route().is_none_or(|route| matches!(route.writes, WriteScope::Shared | WriteScope::Dynamic));
@@ -119,4 +118,24 @@ impl Preparer {
             Err(TokenError::WrongAddress) => Err(RequestError::Denied),
         }
     }
+}
+
+/// A filtered site names its callers itself, so the primary limits its requests to the data that it receives.
+fn check_filter(filter: &SecondaryFilter, request: &Request, routed: &RoutedRequest<'_>) -> Result<(), RequestError> {
+    let Some(target) = routed.known_target() else { return Ok(()) };
+    if target.route.spans_mounts {
+        return Err(EngineError::invalid("this site has a paths filter: undo and purge shared data at a site without one").into());
+    }
+    let mount = &target.mounted.mount;
+    let is_selected = match target.handler {
+        TargetHandler::Engine(..) => filter.filter.selects_mount(&mount.path),
+        TargetHandler::System(_) => filter.filter.selects_namespace(&mount.namespace.path),
+    };
+    if !is_selected {
+        return Err(EngineError::Invalid(format!("the paths filter of this site excludes {}", mount.path)).into());
+    }
+    if target.route.pattern == TAKE_OVER {
+        check_hand_over(filter, &request.data)?;
+    }
+    Ok(())
 }

@@ -212,10 +212,7 @@ impl<'c> RoutedRequest<'c> {
             TargetHandler::Engine(_, engine) => engine.has_case_insensitive_names(),
             TargetHandler::System(api) => api.has_case_insensitive_names(),
         };
-        is_case_insensitive.then(|| {
-            let below = target.path.to_lowercase().split('/').map(str::trim).collect::<Vec<_>>().join("/");
-            format!("{}{below}", target.mounted.mount.path.to_lowercase())
-        })
+        is_case_insensitive.then(|| target.mounted.lower_case_path(target.path))
     }
 
     /// Returns the required access. An unknown path needs a token.

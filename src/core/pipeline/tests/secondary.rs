@@ -307,3 +307,27 @@ async fn a_primary_authorizes_again_and_runs_only_what_is_shared() {
     assert!(store.get(&shared).unwrap().is_none());
     assert!(store.get(&keys::mount(Scope::Local, &NamespaceId::ROOT, MountClass::Secret, "here")).unwrap().is_some());
 }
+
+#[tokio::test]
+async fn a_filtered_site_writes_and_hands_over_only_what_it_receives() {
+    let test = mounted().await;
+    test.take_role(primary()).await;
+    let filter = |txn: &mut coffer_barrier::Txn| {
+        txn.put_json(keys::paths_filter("edge"), &json!({ "mode": "deny", "paths": ["num/"] }));
+        Ok(())
+    };
+    test.core.context().write(filter).await.unwrap();
+    let status = async |site, request| test.core.pipeline.serve_secondary(site, request).await.unwrap().status;
+    assert_eq!([status("edge", call("num/n/a", &["root"])).await, status("b", call("num/n/a", &["root"])).await], [400, 204]);
+
+    let mount_id = test.core.mounts().router().unwrap().at(&NamespaceId::ROOT, "num/").unwrap().mount.id.clone();
+    for (row, expected) in [
+        (format!("{mount_id}/n/a"), 400),
+        (keys::set_filter(&SetId::new("s"), "edge").path.to_string(), 400),
+        (keys::policy(&NamespaceId::ROOT, "p").path.to_string(), 200),
+    ] {
+        let data = coffer_types::object(json!({ "force": true, "items": [{ "path": "any", "rows": [[row, null]] }] }));
+        let hand_over = PrimaryWriteRequest { data, ..call("sys/replication/performance/divergence/take-over", &["root"]) };
+        assert_eq!(status("edge", hand_over).await, expected, "{row}");
+    }
+}

@@ -63,7 +63,10 @@ impl Controller {
             self.observe(&observation).await.map_err(unavailable)?;
         }
         let is_accepted = is_latest(&self.site.role(), &self.site.role_record().map_err(unavailable)?, &notice);
-        if is_accepted && let Some(wal) = notice.last_common_wal {
+        if is_accepted
+            && admitted.is_ok()
+            && let Some(wal) = notice.last_common_wal
+        {
             let stored = self.learn_last_common(LastCommonWal { generation: notice.generation.0, wal });
             stored.await.map_err(|error| FenceError::Unreachable(error.to_string()))?;
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::{Map, Value, json};
 
 use super::items::{DivergedPath, PageQuery, one, page};
-use super::take_over::HandOverRequest;
+use super::take_over::{HandOverRequest, TAKE_OVER};
 use super::{Divergence, LeftRow, left};
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint};
@@ -83,7 +83,7 @@ static ENDPOINTS: &[Endpoint] = &[
     .access(Access::Sudo)
     .writes(WriteScope::Cluster),
     Endpoint::new(
-        "replication/performance/divergence/take-over",
+        TAKE_OVER,
         &[Update],
         "Accepts writes that another cluster of the set hands over. Called by that cluster.",
         SyncHandler(take),
@@ -131,8 +131,7 @@ impl SystemApi for DivergenceApi {
 }
 
 fn take(api: &DivergenceApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-    let request = serde_json::from_value::<HandOverRequest>(Value::Object(call.data().0.clone()));
-    let request = request.map_err(|error| EngineError::Invalid(format!("invalid hand-over request: {error}")))?;
+    let request = HandOverRequest::parse(call.data())?;
     if request.items.iter().chain(&request.trial_items).any(|item| !item.local_rows.is_empty()) {
         return Err(EngineError::invalid("local rows are handed over only within a DR pair"));
     }

@@ -37,6 +37,7 @@ use serde::{Deserialize, Serialize};
 
 pub use api::DivergenceApi;
 pub use reconciler::Reconciler;
+pub(crate) use take_over::{TAKE_OVER, check_hand_over};
 pub use timelines::TimelineService;
 
 use crate::access::token::TokenStore;

@@ -17,11 +17,16 @@ use crate::access::stored_lease::StoredLease;
 use crate::access::token::TokenEntry;
 use crate::base::{keys, portable};
 use crate::mounts::{MountedEngine, Router};
+use crate::replication::filter::SecondaryFilter;
 use crate::replication::record::PromotionRecord;
 use coffer_barrier::{PORTABLE_ROWS, Txn};
 use coffer_sdk::root_rotation::holds_credential;
-use coffer_sdk::{EngineError, EngineKind, MountClass};
+use coffer_sdk::{EngineError, EngineKind, FieldData, MountClass};
+use coffer_state_machine::WalLog;
 use coffer_types::{RowKey, Scope, Secret};
+
+/// Path of the endpoint below `sys/`.
+pub(crate) const TAKE_OVER: &str = "replication/performance/divergence/take-over";
 
 /// The request to the primary.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -91,7 +96,25 @@ impl From<&DivergedPath> for HandedItem {
     }
 }
 
+/// Rejects a hand-over of a filtered site with rows that its filter excludes, or with a filter.
+pub(crate) fn check_hand_over(filter: &SecondaryFilter, data: &FieldData) -> Result<(), EngineError> {
+    let request = HandOverRequest::parse(data)?;
+    let directories = keys::set_directories(WalLog::Performance);
+    let is_foreign = |(path, _): &(String, _)| path.starts_with(&directories.path) || filter.excludes(path);
+    match request.items.iter().chain(&request.trial_items).find(|item| item.rows.iter().any(is_foreign)) {
+        Some(item) => Err(EngineError::Invalid(format!(
+            "a site with a paths filter hands over neither filters nor excluded paths: write {} on the primary, then discard it",
+            item.path
+        ))),
+        None => Ok(()),
+    }
+}
+
 impl HandOverRequest {
+    pub(super) fn parse(data: &FieldData) -> Result<Self, EngineError> {
+        serde_json::from_value(data.0.clone().into()).map_err(|error| EngineError::Invalid(format!("invalid hand-over request: {error}")))
+    }
+
     /// Of a dry run: the real request.
     fn of_trial(&self) -> Option<Self> {
         (!self.trial_items.is_empty()).then(|| Self { items: self.trial_items.clone(), trial_items: Vec::new(), ..self.clone() })

@@ -122,6 +122,11 @@ impl RowFilter for SecondaryFilter {
 }
 
 impl SecondaryFilter {
+    /// Reports whether the row belongs to an existing mount or namespace that the secondary doesn't receive.
+    pub(crate) fn excludes(&self, path: &str) -> bool {
+        self.selection(path) == Some(false)
+    }
+
     /// Reports whether the row is selected; `None` if its mount or namespace is unknown.
     fn selection(&self, path: &str) -> Option<bool> {
         let path = history_keys::partition_of_history_row(path).unwrap_or(path);
