@@ -8,14 +8,11 @@ use serde_json::{Value, json};
 use crate::token_fields;
 use coffer_migrate::BackupError;
 use coffer_sdk::migrate::MountImport;
-use coffer_sdk::undo::{HistoryRows, PLAIN_ROLE};
 use coffer_sdk::{BarrierError, Call, EngineError, Field, FieldType, Fields, Reply, Storage};
 
 /// Row prefixes of users and groups.
 pub(super) const USERS: &str = "user/";
 pub(super) const GROUPS: &str = "group/";
-
-pub(super) const HISTORY: HistoryRows = &[(USERS, PLAIN_ROLE), (GROUPS, PLAIN_ROLE)];
 
 const POLICIES: Field = Field::new("policies", FieldType::List, "Policies of the issued tokens.");
 pub(super) const OF_GROUPS: Fields = Fields::Typed(&[&[POLICIES]]);

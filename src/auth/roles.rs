@@ -11,15 +11,11 @@ use coffer_migrate::BackupError;
 use coffer_sdk::Handler::SyncHandler;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::migrate::MountImport;
-use coffer_sdk::undo::{HistoryRows, PLAIN_ROLE};
 use coffer_sdk::{BarrierError, Call, Endpoint, EngineError, Field, FieldData, FieldType, Fields, Handler, RenewalRequest, Reply, Storage};
 use coffer_types::text::is_name;
 
 /// Key of the role's name in a token's internal data, and in the metadata of most methods.
 pub(super) const ROLE: &str = "role";
-
-/// Rows with history of a method whose roles have no index.
-pub(super) const HISTORY: HistoryRows = &[("role/", PLAIN_ROLE)];
 
 /// Field of a role with its id, in rows of Vault and of Coffer.
 const ROLE_ID: &str = "role_id";

@@ -22,6 +22,7 @@ pub fn resolve(flag: &str, text: &str) -> Result<ResolvedTime, Failure> {
         return Ok(ResolvedTime { text: text.to_owned(), notice: None });
     }
     let time = point_in_time::parse(text, now, &TimeZone::system()).map_err(|error| Failure::local(format!("Invalid -{flag}: {error}")))?;
+    let time = if flag == "to" { point_in_time::end_of(text, time) } else { time };
     Ok(ResolvedTime { text: time.rfc3339(), notice: Some(format!("-{flag} is {} in {}", local(time), zone_name())) })
 }
 

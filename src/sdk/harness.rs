@@ -1,7 +1,7 @@
 //! Test harness: runs one engine on in-memory storage, without a core.
 //!
 //! Every test checks the contract of [`super::Engine`] too: each handler, external task and revocation runs twice, the API paths of written
-//! rows exist, and a secondary returns the same data.
+//! rows exist, the history has or exempts them, and a secondary returns the same data.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use super::{
     Operation, PeriodicContext, Permissions, RenewalRequest, Reply, Request, RouteError, TestPasswords,
 };
 use crate::root_rotation::{self, Progress};
+use crate::undo::{HistoryRows, find_engine_row};
 use coffer_barrier::{Keyring, Txn};
 use coffer_crypto::Entropy;
 use coffer_crypto::entropy::SeededEntropy;
@@ -66,6 +67,7 @@ pub struct Harness {
     pub connector: Arc<TestConnector>,
     local: &'static [&'static str],
     api_path: fn(&Mount, &str) -> String,
+    history: HistoryRows,
     open: fn(Mount) -> Arc<dyn Backend>,
     store: MemStore,
     keyring: Arc<Keyring>,
@@ -111,6 +113,7 @@ impl Harness {
             connector,
             local: kind.local,
             api_path: kind.api_path,
+            history: kind.history,
             open: kind.open,
             store: MemStore::new(),
             keyring,
@@ -138,6 +141,7 @@ impl Harness {
         }
         let (txn, mut reply) = result?;
         self.check_api_paths(&txn);
+        self.check_rows_are_declared(&txn);
         assert!(self.commit(txn), "no other request writes");
         if let Some(task) = &reply.intent {
             let result = self.run_external_task(task).await?;
@@ -183,6 +187,13 @@ impl Harness {
             let route = path.split_once('?').map_or(path.as_str(), |(route, _)| route);
             let is_missing = matches!(self.engine.find(Operation::Read, route), Err(RouteError::Path));
             assert!(!is_missing, "EngineKind::api_path returns {path:?} for the row {row:?}, but the API has no such path");
+        }
+    }
+
+    fn check_rows_are_declared(&self, txn: &Txn) {
+        let prefix = format!("{}/", self.mount.id);
+        for row in txn.written_rows().filter_map(|(key, _)| key.path.strip_prefix(&prefix)) {
+            assert!(find_engine_row(self.history, row).is_some(), "EngineKind::history lacks the row {row:?}");
         }
     }
 

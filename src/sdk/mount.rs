@@ -62,7 +62,7 @@ pub struct EngineKind {
     pub deletion_wins: fn(row: &str) -> bool,
     /// Updates derived rows, in the transaction that writes a row which another cluster has handed over.
     pub after_hand_over: fn(row: &str, &mut crate::Storage<'_>, coffer_types::Timestamp),
-    /// Rows with history. None may hold a credential of an external system.
+    /// All rows of the kind, each with its undo, or with the reason why it has no history.
     pub history: HistoryRows,
     /// Login rules for the user lockout; `None` if the engine has no logins with guessable secrets.
     pub login: Option<LoginRules>,

@@ -77,6 +77,8 @@ features! {
     Portable = "portable tokens", AllNodes;
     /// Former values of rows, and the retention of disabled mounts.
     History = "history", AllNodes;
+    /// The history also has configurations, accounts, second factors and quotas.
+    FullHistory = "history of settings", KnownNodes;
     /// Schedules of automated snapshots that follow the primary.
     SetSnapshots = "snapshots of the set", AllNodes;
 }

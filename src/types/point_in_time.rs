@@ -58,6 +58,11 @@ pub fn parse_utc(text: &str, now: Timestamp) -> Result<Timestamp, TimeError> {
     parse(text, now, &TimeZone::UTC)
 }
 
+/// Returns the end of a range whose `text` has named `time`: a time of day without seconds includes its minute.
+pub fn end_of(text: &str, time: Timestamp) -> Timestamp {
+    if text.matches(':').count() == 1 { Timestamp(time.0.saturating_add(59_999)) } else { time }
+}
+
 fn parse_civil(text: &str, now: Timestamp, zone: &TimeZone) -> Option<DateTime> {
     // The parsers of civil times would ignore an offset or a zone.
     if !text.contains(':') || text.contains(['+', '[']) {
@@ -86,6 +91,12 @@ mod tests {
         for text in ["9:00", "09:00:00", "-6h", "360m", "2026-12-30 09:00", "2026-12-30T08:00:00Z", "2026-12-30 03:00-05:00"] {
             assert_eq!(in_berlin(text).as_deref(), Ok("2026-12-30T08:00:00.000Z"), "{text}");
         }
+    }
+
+    #[test]
+    fn a_range_includes_the_minute_of_a_time_without_seconds() {
+        let ends = ["14:09", "2026-12-30 14:09", "14:09:30", "-1h"].map(|text| end_of(text, Timestamp(0)).0);
+        assert_eq!(ends, [59_999, 59_999, 0, 0]);
     }
 
     #[test]

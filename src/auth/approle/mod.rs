@@ -34,7 +34,7 @@ use std::time::Duration;
 use super::token_fields;
 use coffer_sdk::Handler::SyncHandler;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
-use coffer_sdk::undo::{Phase, RowKind};
+use coffer_sdk::undo::{Exception, HistoryRows, Phase, RowKind};
 use coffer_sdk::{
     Access, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, LoginRules, MountClass, PeriodicContext,
     RenewalRequest, Storage, WriteScope, open,
@@ -48,7 +48,7 @@ const TIDY_EVERY: Duration = Duration::from_secs(60);
 
 /// Auth method `approle`.
 pub static KIND: EngineKind = EngineKind {
-    history: &[("role/", RowKind::Object(Phase::Access, role::undo))],
+    history: HISTORY,
     page: Some(&page::PAGE),
     api_path: |_, row| hand_over::api_path(row),
     merge: hand_over::merge,
@@ -62,6 +62,17 @@ pub static KIND: EngineKind = EngineKind {
     is_self_contained: true,
     ..EngineKind::new("approle", MountClass::Auth, |_| open(AppRole::default(), ENDPOINTS))
 };
+
+const HISTORY: HistoryRows = &[
+    ("role/", RowKind::Object(Phase::Access, role::undo)),
+    ("secret-id/", RowKind::Exempt(Exception::Issued)),
+    (secret_id::LOCAL, RowKind::Exempt(Exception::Issued)),
+    ("role-id/", RowKind::Exempt(Exception::Derived)),
+    ("former/", RowKind::Exempt(Exception::Derived)),
+    ("due/", RowKind::Exempt(Exception::Derived)),
+    ("gone/", RowKind::Exempt(Exception::Derived)),
+    (hashes::ROW, RowKind::Exempt(Exception::InternalKey)),
+];
 
 const ROLE_ID: Field = Field::new("role_id", FieldType::Text, "Role ID, which a login names together with a secret ID. Default: random.");
 const BIND_SECRET_ID: Field = Field::new("bind_secret_id", FieldType::Flag, "Requires a secret ID for logins. Default: true.");

@@ -49,7 +49,8 @@ use crate::roles::{load_for_login, role_in};
 use api::{AwsApi, LookupError};
 use coffer_sdk::external::Connector;
 use coffer_sdk::mount_identity::CloudLogin;
-use coffer_sdk::root_rotation::RootCredential;
+use coffer_sdk::root_rotation::{self, RootCredential};
+use coffer_sdk::undo::{Exception, HistoryRows, PLAIN_ROLE, RowKind, SETTINGS};
 use coffer_sdk::{
     Call, Engine, EngineError, EngineKind, ExternalTask, Field, Grant, Mount, MountClass, PeriodicContext, RenewalRequest, Reply, Storage,
     open,
@@ -63,7 +64,7 @@ const FULL_ARNS_MAX: usize = 4096;
 
 /// Auth method `aws`.
 pub static KIND: EngineKind = EngineKind {
-    history: crate::roles::HISTORY,
+    history: HISTORY,
     local: &[access_list::ENTRIES, access_list::EXPIRATIONS],
     api_path: |_, row| deny_list::api_path(row),
     interval: Some(Duration::from_secs(60)),
@@ -71,6 +72,15 @@ pub static KIND: EngineKind = EngineKind {
     migrate: Some(migrate::migrate),
     ..EngineKind::new("aws", MountClass::Auth, |mount| open(Aws::new(mount), endpoints::ENDPOINTS))
 };
+
+const HISTORY: HistoryRows = &[
+    (config::ROW, root_rotation::CONFIG),
+    ("config/", SETTINGS),
+    ("role/", PLAIN_ROLE),
+    ("roletag-", RowKind::Exempt(Exception::Issued)),
+    (access_list::ENTRIES, RowKind::Exempt(Exception::Issued)),
+    (access_list::EXPIRATIONS, RowKind::Exempt(Exception::Derived)),
+];
 
 struct Aws {
     login: CloudLogin,

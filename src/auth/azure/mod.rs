@@ -34,6 +34,7 @@ use coffer_sdk::external::{Connector, TokenCache};
 use coffer_sdk::mount_identity::CloudLogin;
 use coffer_sdk::root_rotation::RootCredential;
 use coffer_sdk::toolkit::RevisionCache;
+use coffer_sdk::undo::{HistoryRows, PLAIN_ROLE};
 use coffer_sdk::{
     Access, Endpoint, Engine, EngineError, EngineKind, ExternalTask, Fields, Grant, MountClass, PeriodicContext, RenewalRequest, Rotation,
     Storage, WriteScope, mount_identity, open, root_rotation,
@@ -44,7 +45,7 @@ use role::Role;
 
 /// Auth method `azure`.
 pub static KIND: EngineKind = EngineKind {
-    history: crate::roles::HISTORY,
+    history: HISTORY,
     interval: Some(Duration::from_secs(10)),
     login_role: Some(role_in),
     migrate: Some(migrate::migrate),
@@ -52,6 +53,8 @@ pub static KIND: EngineKind = EngineKind {
         open(Azure { login: CloudLogin::new(&mount), connector: mount.connector, opened: RevisionCache::default() }, ENDPOINTS)
     })
 };
+
+const HISTORY: HistoryRows = &[(config::ROW, root_rotation::CONFIG), ("role/", PLAIN_ROLE)];
 
 const OF_ROLES: Fields = Fields::Typed(&[role::FIELDS, token_fields::ALL, token_fields::OLD, token_fields::OLD_COUNTS]);
 

@@ -17,6 +17,7 @@ use x509_parser::x509::X509Name;
 
 use super::{Cert, role};
 use coffer_sdk::external::{ExternalRequest, TlsTrust, call as send};
+use coffer_sdk::undo::{Undo, UndoOutcome};
 use coffer_sdk::{Call, EngineError, ExternalTask, PeriodicContext, Reply, Storage, base64};
 use coffer_types::{Revision, Secret, Timestamp, pem};
 
@@ -145,6 +146,27 @@ fn decimal(serial: &[u8]) -> String {
 
 fn required(storage: &mut Storage<'_>, name: &str) -> Result<Source, EngineError> {
     storage.get_json(&source_row(name))?.ok_or_else(|| EngineError::Invalid(format!("no such CRL {name}")))
+}
+
+/// Restores a deleted list. A list that exists stays, because an undo lifts no revocation.
+pub(super) fn undo(undo: &mut Undo<'_>) -> Result<UndoOutcome, EngineError> {
+    let row = list_row(undo.name);
+    let former = undo.former.get(&row)?;
+    if let Some(current) = undo.current.get_json::<Source>(undo.row)? {
+        let is_refreshed =
+            undo.former.get_json::<Source>(undo.row)?.is_some_and(|former| !former.url.is_empty() && former.url == current.url);
+        let is_same = UndoOutcome::of_values(former.as_ref(), undo.current.get(&row)?.as_ref()) == UndoOutcome::Unchanged;
+        let advice = "an undo lifts no revocation: write or delete this list yourself";
+        return Ok(if is_same || is_refreshed { UndoOutcome::Unchanged } else { UndoOutcome::Kept(advice.to_owned()) });
+    }
+    let source: Option<Source> = undo.former.get_json(undo.row)?;
+    let Some((source, former)) = source.zip(former) else { return Ok(UndoOutcome::Unchanged) };
+    let latest: Option<Source> = undo.latest.get_json(undo.row)?;
+    let refreshed =
+        if latest.is_some_and(|latest| !latest.url.is_empty() && latest.url == source.url) { undo.latest.get(&row)? } else { None };
+    undo.current.put_json(undo.row, &source);
+    undo.current.put(&row, refreshed.unwrap_or(former));
+    Ok(UndoOutcome::Restored)
 }
 
 pub(super) async fn write(engine: &Cert, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {

@@ -37,7 +37,7 @@ use super::token_fields;
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::Connector;
-use coffer_sdk::undo::{Phase, RowKind};
+use coffer_sdk::undo::{Exception, HistoryRows, Phase, RowKind, SETTINGS};
 use coffer_sdk::{
     Access, Call, Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, FieldType, Fields, Grant, Mount, MountClass,
     PeriodicContext, RenewalRequest, Storage, WriteScope, open,
@@ -50,12 +50,20 @@ const INTERVAL: Duration = Duration::from_secs(60);
 
 /// Auth method `cert`.
 pub static KIND: EngineKind = EngineKind {
-    history: &[("cert/", RowKind::Object(Phase::Access, role::undo))],
+    history: HISTORY,
     api_path: |_, row| api_path(row),
     interval: Some(INTERVAL),
     migrate: Some(migrate::migrate),
     ..EngineKind::new("cert", MountClass::Auth, |mount| open(Cert::new(&mount), ENDPOINTS))
 };
+
+const HISTORY: HistoryRows = &[
+    ("config", SETTINGS),
+    (role::ROWS, RowKind::Object(Phase::Access, role::undo)),
+    (crl::ROWS, RowKind::Object(Phase::Guards, crl::undo)),
+    ("list/", RowKind::Part),
+    ("trusts/", RowKind::Exempt(Exception::Derived)),
+];
 
 const OF_ROLES: &[Field] = &[
     Field::new(

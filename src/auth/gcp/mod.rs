@@ -34,6 +34,7 @@ use coffer_sdk::Operation::{Read, Update};
 use coffer_sdk::external::{Connector, TokenCache};
 use coffer_sdk::mount_identity::CloudLogin;
 use coffer_sdk::root_rotation::RootCredential;
+use coffer_sdk::undo::{HistoryRows, PLAIN_ROLE};
 use coffer_sdk::{
     Access, Call, Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, FieldType, Fields, Grant, MountClass, PeriodicContext,
     RenewalRequest, Reply, Rotation, Storage, WriteScope, mount_identity, open, root_rotation,
@@ -46,7 +47,7 @@ use role::{Role, RoleType};
 
 /// Auth method `gcp`.
 pub static KIND: EngineKind = EngineKind {
-    history: crate::roles::HISTORY,
+    history: HISTORY,
     interval: Some(Duration::from_secs(10)),
     login_role: Some(role_in),
     migrate: Some(migrate::migrate),
@@ -54,6 +55,8 @@ pub static KIND: EngineKind = EngineKind {
         open(Gcp { login: CloudLogin::new(&mount), connector: mount.connector, opened: ArcSwapOption::empty() }, ENDPOINTS)
     })
 };
+
+const HISTORY: HistoryRows = &[(config::ROW, root_rotation::CONFIG), ("role/", PLAIN_ROLE)];
 
 const OF_ROLES: Fields = Fields::Typed(&[role::FIELDS, role::OLD_FIELDS, token_fields::ALL, token_fields::OLD, token_fields::OLD_COUNTS]);
 const EDIT: Fields = Fields::Typed(&[&[

@@ -24,7 +24,7 @@ use super::token_fields;
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::Connector;
-use coffer_sdk::undo::PLAIN_ROLE;
+use coffer_sdk::undo::{HistoryRows, PLAIN_ROLE, SETTINGS};
 use coffer_sdk::{
     Access, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, MountClass, RenewalRequest, Storage, WriteScope,
     open,
@@ -32,11 +32,13 @@ use coffer_sdk::{
 
 /// Auth method `github`.
 pub static KIND: EngineKind = EngineKind {
-    history: &[(map::TEAMS, PLAIN_ROLE), (map::USERS, PLAIN_ROLE)],
+    history: HISTORY,
     api_path: |_, row| if row == "config" { row.to_owned() } else { format!("map/{row}") },
     migrate: Some(migrate::migrate),
     ..EngineKind::new("github", MountClass::Auth, |mount| open(GitHub { connector: mount.connector.clone() }, ENDPOINTS))
 };
+
+const HISTORY: HistoryRows = &[("config", SETTINGS), (map::TEAMS, PLAIN_ROLE), (map::USERS, PLAIN_ROLE)];
 
 const OF_CONFIG: &[Field] = &[
     Field::new("organization", FieldType::Text, "Name of the organization whose members can log in. Required."),

@@ -31,6 +31,7 @@ use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::{Connector, ExternalError};
 use coffer_sdk::toolkit::RevisionCache;
+use coffer_sdk::undo::{Exception, HistoryRows, PLAIN_ROLE, Phase, RowKind, restore_settings};
 use coffer_sdk::{
     Access, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, Mount, MountClass, RenewalRequest, Storage,
     WriteScope, open,
@@ -41,16 +42,22 @@ use role::Role;
 
 /// Auth method `jwt`.
 pub static KIND: EngineKind = EngineKind {
-    history: crate::roles::HISTORY,
+    history: HISTORY,
     local: &[oidc::LOCAL],
     login_role: Some(role_in),
     migrate: Some(migrate::migrate),
     ..EngineKind::new("jwt", MountClass::Auth, opened)
 };
 
+const HISTORY: HistoryRows = &[
+    (config::ROW, RowKind::Object(Phase::Settings, |undo| restore_settings(undo, &["oidc_client_secret"]))),
+    ("role/", PLAIN_ROLE),
+    (oidc::LOCAL, RowKind::Exempt(Exception::Issued)),
+];
+
 /// Auth method `oidc`.
 pub static OIDC: EngineKind = EngineKind {
-    history: crate::roles::HISTORY,
+    history: HISTORY,
     local: &[oidc::LOCAL],
     login_role: Some(role_in),
     page: Some(&page::PAGE),

@@ -25,7 +25,7 @@ use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::ldap;
 use coffer_sdk::migrate::MountImport;
-use coffer_sdk::undo::PLAIN_ROLE;
+use coffer_sdk::undo::{Exception, HistoryRows, PLAIN_ROLE, Phase, RowKind, restore_settings};
 use coffer_sdk::{Access, Endpoint, Engine, EngineError, EngineKind, Fields, MountClass, PeriodicContext, Storage, WriteScope, open};
 use coffer_types::RowKey;
 
@@ -34,13 +34,20 @@ const DIRECTORY: &str = "config/ldap";
 
 /// Auth method `kerberos`.
 pub static KIND: EngineKind = EngineKind {
-    history: &[(GROUPS, PLAIN_ROLE)],
+    history: HISTORY,
     local: &[replay::FOLDER],
     api_path: |_, row| mapping::api_path(row),
     interval: Some(Duration::from_secs(300)),
     migrate: Some(migrate),
     ..EngineKind::new("kerberos", MountClass::Auth, |mount| open(Kerberos { directory: DirectoryCache::new(&mount, DIRECTORY) }, ENDPOINTS))
 };
+
+const HISTORY: HistoryRows = &[
+    (DIRECTORY, RowKind::Object(Phase::Settings, |undo| restore_settings(undo, &["bindpass"]))),
+    (config::ROW, RowKind::Object(Phase::Settings, |undo| restore_settings(undo, &["keytab"]))),
+    (GROUPS, PLAIN_ROLE),
+    (replay::FOLDER, RowKind::Exempt(Exception::Issued)),
+];
 
 static ENDPOINTS: &[Endpoint<Kerberos>] = &[
     Endpoint::new("config", &[Read], "Reads the configuration, without the keytab.", SyncHandler(|_, _, storage| config::read(storage)))

@@ -23,6 +23,7 @@ use super::{roles, token_fields};
 use crate::roles::{LOGIN_ROLE, ROLE, role_in};
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::undo::{HistoryRows, PLAIN_ROLE, Phase, RowKind, restore_settings};
 use coffer_sdk::{
     Access, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, Mount, MountClass, RenewalRequest, Storage,
     WriteScope, open,
@@ -31,12 +32,15 @@ use role::Role;
 
 /// Auth method `kubernetes`.
 pub static KIND: EngineKind = EngineKind {
-    history: crate::roles::HISTORY,
+    history: HISTORY,
     page: Some(&page::PAGE),
     login_role: Some(role_in),
     migrate: Some(migrate::migrate),
     ..EngineKind::new("kubernetes", MountClass::Auth, |mount| open(Kubernetes::new(&mount), ENDPOINTS))
 };
+
+const HISTORY: HistoryRows =
+    &[(config::ROW, RowKind::Object(Phase::Settings, |undo| restore_settings(undo, &["reviewer"]))), ("role/", PLAIN_ROLE)];
 
 const LOGIN: &[Field] = &[LOGIN_ROLE, Field::new("jwt", FieldType::Text, "Token of the service account, a JWT. Required.")];
 

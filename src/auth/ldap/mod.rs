@@ -25,6 +25,7 @@ use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::ldap;
 use coffer_sdk::root_rotation::{CredentialFields, RootCredential, ldap_servers};
+use coffer_sdk::undo::{HistoryRows, PLAIN_ROLE};
 use coffer_sdk::{
     Access, Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, FieldType, Fields, Grant, LoginRules, Mount, MountClass,
     RenewalRequest, Reply, Rotation, Storage, WriteScope, open, root_rotation,
@@ -38,13 +39,15 @@ const LOGIN: LoginRules = LoginRules { alias: "username", refusal: "ldap operati
 
 /// Auth method `ldap`.
 pub static KIND: EngineKind = EngineKind {
-    history: mapping::HISTORY,
+    history: HISTORY,
     page: Some(&page::PAGE),
     api_path: |_, row| mapping::api_path(row),
     login: Some(LOGIN),
     migrate: Some(|import| directory::migrate(import, CONFIG)),
     ..EngineKind::new("ldap", MountClass::Auth, |mount| open(Ldap { directory: DirectoryCache::new(&mount, CONFIG) }, ENDPOINTS))
 };
+
+const HISTORY: HistoryRows = &[(CONFIG, root_rotation::CONFIG), (USERS, PLAIN_ROLE), (GROUPS, PLAIN_ROLE)];
 
 const PASSWORD: Field = Field::new("password", FieldType::Text, "Password of the user in the directory. Required.");
 

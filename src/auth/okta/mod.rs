@@ -26,6 +26,7 @@ use super::token_fields;
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::Connector;
+use coffer_sdk::undo::{HistoryRows, PLAIN_ROLE, Phase, RowKind, restore_settings};
 use coffer_sdk::{
     Access, Call, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, LoginRules, MountClass, RenewalRequest,
     Reply, Storage, WriteScope, open,
@@ -40,7 +41,7 @@ const APPROVALS_MAX: usize = 1000;
 
 /// Auth method `okta`.
 pub static KIND: EngineKind = EngineKind {
-    history: mapping::HISTORY,
+    history: HISTORY,
     api_path: |_, row| mapping::api_path(row),
     login: Some(LOGIN),
     migrate: Some(migrate::migrate),
@@ -51,6 +52,12 @@ pub static KIND: EngineKind = EngineKind {
         )
     })
 };
+
+const HISTORY: HistoryRows = &[
+    ("config", RowKind::Object(Phase::Settings, |undo| restore_settings(undo, &["api_token"]))),
+    (mapping::USERS, PLAIN_ROLE),
+    (mapping::GROUPS, PLAIN_ROLE),
+];
 
 const OF_LOGINS: Fields = Fields::Typed(&[&[
     Field::new("password", FieldType::Text, "Password of the user in Okta. Required."),

@@ -22,7 +22,7 @@ use super::token_fields;
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::Connector;
-use coffer_sdk::undo::PLAIN_ROLE;
+use coffer_sdk::undo::{HistoryRows, PLAIN_ROLE, Phase, RowKind, restore_settings};
 use coffer_sdk::{
     Access, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, LoginRules, MountClass, RenewalRequest, Storage,
     WriteScope, open,
@@ -32,12 +32,15 @@ const LOGIN: LoginRules = LoginRules { alias: "username", refusal: "access denie
 
 /// Auth method `radius`.
 pub static KIND: EngineKind = EngineKind {
-    history: &[(USERS, PLAIN_ROLE)],
+    history: HISTORY,
     api_path: |_, row| mapping::api_path(row),
     login: Some(LOGIN),
     migrate: Some(migrate::migrate),
     ..EngineKind::new("radius", MountClass::Auth, |mount| open(Radius { connector: mount.connector }, ENDPOINTS))
 };
+
+const HISTORY: HistoryRows =
+    &[("config", RowKind::Object(Phase::Settings, |undo| restore_settings(undo, &["secret"]))), (USERS, PLAIN_ROLE)];
 
 const USERNAME: Field = Field::new("username", FieldType::Text, "Name of the user. Required.");
 const PASSWORD: Field = Field::new("password", FieldType::Text, "Password of the user. Required.");

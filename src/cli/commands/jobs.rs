@@ -113,15 +113,15 @@ fn wait(client: &Client, id: &str) -> Result<(), Failure> {
 /// If the call or the job fails, with `operation` as a prefix.
 pub fn call_with_job(run: &mut Invocation, call: &ApiCall, path: &str, operation: &str) -> Result<Option<Map<String, Value>>, Failure> {
     let client = &run.client()?;
-    let send = || {
+    let send = || loop {
         let error = match client.envelope(call) {
             Ok(envelope) => return Ok(envelope),
             Err(error) => error,
         };
-        // The job of a forwarded call runs on the primary, and the caller may lack the permission to read it.
-        match error.job_id().filter(|id| matches!(read(client, id), Ok(Some(_)))) {
-            Some(id) => wait(client, &id).map(|()| None),
-            None => Err(error.into()),
+        let Some(id) = error.job_id() else { return Err(error.into()) };
+        // The job may run on the primary, or the caller may not read it. Then the repeated call waits for it.
+        if matches!(read(client, &id), Ok(Some(_))) {
+            return wait(client, &id).map(|()| None);
         }
     };
     let is_own_job = |job: &Value| text(job, "path").trim_matches('/') == path.trim_matches('/');

@@ -7,6 +7,7 @@ use serde_json::{Map, Value, json};
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{NodeContext, SystemApi, SystemEndpoint, keys};
 use crate::jobs::{Job, JobKind, JobState, JobStore};
+use crate::mounts::MountPath;
 use coffer_barrier::Txn;
 use coffer_sdk::Operation::{List, Read, Update};
 use coffer_sdk::{Access, Call, EngineError, Reply, WriteScope};
@@ -99,6 +100,9 @@ fn read(api: &JobsApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineEr
 
 fn retry(api: &JobsApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let job = api.find_incomplete(call, txn)?;
+    if let JobKind::DisableMount { mount_id } = &job.spec.kind {
+        MountPath::parse(&*api.context.namespaces()?, &job.spec.path).check_still_unprotected(txn, mount_id)?;
+    }
     api.jobs.submit(txn, &job.spec.started_by(call.caller))?;
     Ok(Reply::empty())
 }

@@ -692,6 +692,11 @@ pub const RETIRED_ROWS: &str = "sys/retired/row/";
 pub fn swept_epochs() -> RowKey {
     RowKey::local("sys/token/swept-epochs")
 }
+/// For each mount and namespace that an undo has restored: the `restored_ms` for which this cluster has submitted the revocation of
+/// earlier leases.
+pub fn swept_restores() -> KeyPrefix {
+    KeyPrefix::new(Scope::Local, "sys/token/swept-restore/")
+}
 /// The job `id`.
 pub fn job(id: &str) -> RowKey {
     RowKey::local(jobs().path + id)

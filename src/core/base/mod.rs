@@ -3,8 +3,8 @@
 //! Not here: decisions about requests (`pipeline`).
 
 mod active_node_service;
+mod author;
 mod byte_cache;
-mod caller_name;
 mod change_log;
 pub mod cluster_identity;
 mod combining;
@@ -33,8 +33,8 @@ mod row_value;
 mod wait_times;
 
 pub use active_node_service::{ActiveNodeService, BackgroundTask, LoopService, StartError};
+pub use author::author_of;
 pub use byte_cache::{ByteCache, scale_byte_caches, text_bytes};
-pub use caller_name::caller_name;
 pub use change_log::ChangeLog;
 pub use coffer_barrier::Placement;
 pub use coffer_raft::CommitError;

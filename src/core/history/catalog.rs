@@ -3,14 +3,20 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::objects::{CoreObject, core_row_kind, engine_row_kind};
+use serde_json::Value;
+
+use super::objects::CoreObject;
+use super::objects::kinds::{core_row_kind, engine_row_kind};
 use super::{History, HistoryReader, SCOPES};
+use crate::access::mfa::rows::MfaMethod;
 use crate::access::policy::Acl;
-use crate::base::{Namespaces, keys};
+use crate::base::history_keys::Stamp;
+use crate::base::{NamespaceRow, Namespaces, keys};
 use crate::mounts::{MountPath, MountTombstone, MountedEngine, Router, full_path, mount_api_path, split_class};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::undo::{Phase, RowKind, UndoFn};
-use coffer_sdk::{Call, EngineError, MountClass, Operation};
+use coffer_sdk::{Call, EngineError, MountClass, Operation, root_rotation};
+use coffer_types::sudo::requires_sudo;
 use coffer_types::{Namespace, NamespaceId, RowKey, Scope, Timestamp};
 
 pub(super) enum Handler {
@@ -27,6 +33,8 @@ pub(super) struct Object {
     pub path: String,
     /// The path that people use too: that of a mount or namespace itself, or of a secret without `data/`.
     pub short_path: Option<String>,
+    /// The complete path of an entity or a group by its name.
+    pub name_path: Option<String>,
     pub handler: Handler,
     pub is_in_disabled_mount: bool,
     has_case_insensitive_name: bool,
@@ -37,9 +45,16 @@ impl Object {
         matches!(self.handler, Handler::Core(_, CoreObject::MountTombstone | CoreObject::NamespaceTombstone))
     }
 
+    pub fn phase(&self) -> Option<Phase> {
+        match self.handler {
+            Handler::Core(phase, _) | Handler::Engine(phase, ..) => Some(phase),
+            Handler::None => None,
+        }
+    }
+
     /// Reports whether the object is at `prefix`, or in that folder.
     pub fn is_below(&self, prefix: &str) -> bool {
-        [&self.path].into_iter().chain(&self.short_path).any(|path| is_below(path, prefix))
+        [&self.path].into_iter().chain(&self.short_path).chain(&self.name_path).any(|path| is_below(path, prefix))
     }
 }
 
@@ -77,13 +92,24 @@ impl<'a> Catalog<'a> {
     /// Returns the object of `row`, if it is in the namespace of the request or below it.
     pub(super) fn object(&mut self, row: &RowKey) -> Result<Option<Object>, BarrierError> {
         let object = if row.path.starts_with(keys::OWN) { self.core_object(row)? } else { self.engine_object(row)? };
-        Ok(object.filter(|object| self.contains(&object.namespace)))
+        let Some(object) = object else { return Ok(None) };
+        Ok(self.contains(&object.namespace)?.then_some(object))
     }
 
-    /// An earlier namespace at the path of the request's belongs to another tenant.
-    fn contains(&self, namespace: &Namespace) -> bool {
+    /// An earlier namespace at the path of the request's belongs to another tenant, and so do its children.
+    fn contains(&self, namespace: &Namespace) -> Result<bool, BarrierError> {
         let own = &self.call.mount.namespace;
-        namespace.id == own.id || namespace.path.len() > own.path.len() && namespace.path.starts_with(&own.path)
+        if namespace.id == own.id || own.id.is_root() {
+            return Ok(true);
+        }
+        let is_below = namespace.path.len() > own.path.len() && namespace.path.starts_with(&own.path);
+        if !is_below || self.namespaces.by_id(&namespace.id).is_some() {
+            return Ok(is_below);
+        }
+        let Some(deleted) = self.reader.stamps(&keys::namespace_tombstone(&namespace.id), Stamp(0))?.pop() else { return Ok(false) };
+        let own_row = keys::namespace(own.path.trim_end_matches('/'));
+        let Some(changed) = self.reader.first_stamp(&own_row, deleted)? else { return Ok(true) };
+        Ok(self.reader.former_json::<NamespaceRow>(&own_row, changed)?.is_some_and(|row| row.id == own.id))
     }
 
     /// Returns the paths whose history the byte limit has shortened, with its beginning.
@@ -106,7 +132,13 @@ impl<'a> Catalog<'a> {
                 self.mount(partition.trim_end_matches('/'))?.map(|mounted| (mounted.mount.path.clone(), mounted.mount.namespace.clone()))
             }
         };
-        Ok(located.filter(|(path, namespace)| self.contains(namespace) && self.acl.reaches(path)).map(|(path, _)| path))
+        let Some((path, namespace)) = located else { return Ok(None) };
+        Ok((self.contains(&namespace)? && self.acl.reaches(&path)).then_some(path))
+    }
+
+    /// Reports whether the complete `path` is within the namespace of the request, and the caller has any access to it.
+    pub fn reaches(&self, path: &str) -> bool {
+        path.starts_with(&self.call.mount.namespace.path) && self.acl.reaches(path)
     }
 
     pub(super) fn is_in_deleted_namespace(&self, object: &Object) -> bool {
@@ -121,7 +153,7 @@ impl<'a> Catalog<'a> {
 
     /// Reports whether the caller may run `operation` on a complete `path` of the object, with any values and without approval.
     pub(super) fn allows(&self, object: &Object, operation: Operation, path: &str) -> bool {
-        let needs_sudo = object.namespace.relative(path).starts_with("sys/auth/");
+        let needs_sudo = requires_sudo(object.namespace.relative(path));
         let allows_lower_case = || self.acl.ignoring_case().allows_any_fields(operation, &path.to_lowercase(), needs_sudo);
         self.acl.allows_any_fields(operation, path, needs_sudo) && (!object.has_case_insensitive_name || allows_lower_case())
     }
@@ -164,12 +196,13 @@ impl<'a> Catalog<'a> {
         let Some(mounted) = self.mount(mount_id)? else { return Ok(None) };
         let Some((kind, backend)) = mounted.engine() else { return Ok(None) };
         let mount = &mounted.mount;
-        let path = (kind.api_path)(mount, name);
+        let path = root_rotation::api_path(backend.engine(), name).unwrap_or_else(|| (kind.api_path)(mount, name));
         let is_versioned = mount.options.get("version").is_some_and(|version| version == "2");
         Ok(Some(Object {
             namespace: mount.namespace.clone(),
             short_path: path.strip_prefix("data/").filter(|_| is_versioned).map(|secret| [&mount.path, secret].concat()),
             path: [mount.path.as_str(), &path].concat(),
+            name_path: None,
             handler: match engine_row_kind(kind.history, &row.path) {
                 Some((RowKind::Object(phase, undo), _)) => Handler::Engine(phase, undo, mounted.clone()),
                 _ => Handler::None,
@@ -189,9 +222,25 @@ impl<'a> Catalog<'a> {
             return self.locate(&namespace_id, &format!("identity/entity/id/{entity}"), None);
         };
         let object = match kind {
-            CoreObject::Plain(folder) => self.locate(&namespace_id, &[folder, name].concat(), None)?,
-            CoreObject::Entity => self.locate(&namespace_id, &format!("identity/entity/id/{name}"), None)?,
-            CoreObject::Group => self.locate(&namespace_id, &format!("identity/group/id/{name}"), None)?,
+            CoreObject::Plain(folder) | CoreObject::Final(folder) | CoreObject::Quota(folder) => {
+                self.locate(&namespace_id, &[folder, name].concat(), None)?
+            }
+            CoreObject::OidcKey => self.locate(&namespace_id, &format!("identity/oidc/key/{name}"), None)?,
+            CoreObject::OidcClient => self.locate(&namespace_id, &format!("identity/oidc/client/{name}"), None)?,
+            CoreObject::MfaMethod => {
+                let kind = self.reader.last_json::<MfaMethod>(row)?.map_or("totp", |method| method.kind());
+                self.locate(&namespace_id, &format!("identity/mfa/method/{kind}/{name}"), None)?
+            }
+            CoreObject::ManagedKey => {
+                let kind = self.last_text(row, "kind")?.unwrap_or_else(|| "pkcs11".to_owned());
+                self.locate(&namespace_id, &format!("sys/managed-keys/{kind}/{name}"), None)?
+            }
+            CoreObject::Plugin => {
+                let without_version = name.rsplit_once('/').map_or(name, |(plugin, _)| plugin);
+                self.locate(&namespace_id, &format!("sys/plugins/catalog/{without_version}"), None)?
+            }
+            CoreObject::Entity => self.locate_identity(&namespace_id, "entity", name, row)?,
+            CoreObject::Group => self.locate_identity(&namespace_id, "group", name, row)?,
             CoreObject::Alias => {
                 let id = name.rsplit('/').next().unwrap_or(name);
                 self.locate(&namespace_id, &format!("identity/entity-alias/id/{id}"), None)?
@@ -206,13 +255,33 @@ impl<'a> Catalog<'a> {
                 let (class, path) = split_class(namespace.relative(&tombstone.path));
                 self.locate_mount(&namespace.id, class, path)?
             }
-            CoreObject::Namespace => self.locate_namespace(name)?,
+            CoreObject::Namespace => {
+                let Some(NamespaceRow { id, .. }) = self.reader.last_json(row)? else { return Ok(None) };
+                self.locate_namespace(&Namespace { id, path: format!("{name}/") })?
+            }
             CoreObject::NamespaceTombstone => {
                 let Some(path) = self.reader.get_json::<String>(row)? else { return Ok(None) };
-                self.locate_namespace(path.trim_end_matches('/'))?
+                self.locate_namespace(&Namespace { id: NamespaceId::new(name), path })?
             }
         };
         Ok(object.map(|object| Object { handler: Handler::Core(phase, kind), ..object }))
+    }
+
+    fn last_text(&self, row: &RowKey, field: &str) -> Result<Option<String>, BarrierError> {
+        Ok(self.reader.last_json::<Value>(row)?.and_then(|value| Some(value.get(field)?.as_str()?.to_owned())))
+    }
+
+    fn locate_identity(&self, namespace: &NamespaceId, kind: &str, id: &str, row: &RowKey) -> Result<Option<Object>, BarrierError> {
+        let Some(object) = self.locate(namespace, &format!("identity/{kind}/id/{id}"), None)? else { return Ok(None) };
+        let name_path = self.last_text(row, "name")?.map(|name| format!("{}identity/{kind}/name/{name}", object.namespace.path));
+        Ok(Some(Object { name_path, ..object }))
+    }
+
+    /// Reports whether this site has a local mount besides cubbyholes, also a disabled one.
+    pub fn has_local_mounts(&self) -> Result<bool, BarrierError> {
+        let is_local =
+            |mounted: &Arc<MountedEngine>| mounted.mount.scope == Scope::Local && mounted.engine().is_some_and(|(kind, _)| kind.mountable);
+        Ok(self.router.all().any(is_local) || !self.reader.view.list(&keys::mount_tombstones(Scope::Local), None, 1)?.is_empty())
     }
 
     fn locate_mount(&self, namespace: &NamespaceId, class: MountClass, path: &str) -> Result<Option<Object>, BarrierError> {
@@ -225,7 +294,11 @@ impl<'a> Catalog<'a> {
     }
 
     /// A namespace is an object of the nearest existing one above it.
-    fn locate_namespace(&self, path: &str) -> Result<Option<Object>, BarrierError> {
+    fn locate_namespace(&self, namespace: &Namespace) -> Result<Option<Object>, BarrierError> {
+        if !self.contains(namespace)? {
+            return Ok(None);
+        }
+        let path = namespace.path.trim_end_matches('/');
         let (parent_path, name) = path.split_at(path.rfind('/').map_or(0, |slash| slash + 1));
         let above = self.namespaces.of_path(parent_path);
         self.locate(&above.id, &format!("{}sys/namespaces/{name}", above.relative(parent_path)), Some(above.relative(path)))
@@ -235,6 +308,7 @@ impl<'a> Catalog<'a> {
         Ok(self.namespace(namespace)?.map(|namespace| Object {
             path: [&namespace.path, path].concat(),
             short_path: short_path.map(|path| [&namespace.path, path].concat()),
+            name_path: None,
             handler: Handler::None,
             is_in_disabled_mount: false,
             has_case_insensitive_name: short_path.is_none(),

@@ -13,6 +13,8 @@ pub(crate) struct ListedChange {
     time: String,
     operation: ChangeKind,
     path: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name_path: Option<String>,
     display_name: String,
     accessor: String,
     entity_id: String,
@@ -41,6 +43,7 @@ pub(crate) fn list_changes(
             time: change.position.stamp.time().rfc3339(),
             operation,
             path: catalog.call.mount.namespace.relative(&object.path).to_owned(),
+            name_path: object.name_path.map(|path| catalog.call.mount.namespace.relative(&path).to_owned()),
             display_name: change.author.display_name.clone(),
             accessor: change.author.accessor.clone(),
             entity_id: change.author.entity_id.clone(),

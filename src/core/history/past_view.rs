@@ -4,18 +4,19 @@
 
 use std::sync::Arc;
 
-use super::objects::{core_row_kind, engine_row_kind};
+use super::objects::kinds::{core_row_kind, engine_row_kind};
 use super::rows::FormerState;
 use super::{History, HistoryReader, SCOPES};
 use crate::base::history_keys::{self, Stamp};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::EngineError;
-use coffer_sdk::undo::HistoryRows;
+use coffer_sdk::undo::{HistoryRows, RowKind};
 use coffer_state_machine::{KeyUses, PageId, PageSum, ReplicationRole, StoredRow, WalPositions};
 use coffer_storage::{ReadView, StorageError};
 use coffer_types::{KeyPrefix, Revision, RowKey, Scope};
 
-const NO_HISTORY: &str = "this path has no history: secrets, policies, roles, users, identities, keys and issuers have one";
+const NO_HISTORY: &str = "this path has no history: tokens, leases, certificates and the state of the server have none";
+const NOT_FULL: &str = "release 0.2.0, which a node ran at that time, keeps no history of this path";
 const REMOVED: &str = "the value of that time was destroyed, purged, or evicted at the history's byte limit";
 
 /// Turns the error of a value that is not retained into one for the client.
@@ -56,13 +57,19 @@ struct PastView {
 
 impl PastView {
     fn check_covered(&self, scope: Scope, path: &str) -> Result<(), StorageError> {
-        let has_history = core_row_kind(path).is_some() || engine_row_kind(self.engine_rows, path).is_some();
-        let index = SCOPES.iter().position(|other| *other == scope).filter(|_| has_history);
+        let core_kind = core_row_kind(path).map(|(kind, _)| kind.without_undo());
+        let kind = core_kind.or_else(|| engine_row_kind(self.engine_rows, path).map(|(kind, _)| kind.without_undo()));
+        let index = SCOPES.iter().position(|other| *other == scope).filter(|_| kind.is_some());
         let start = index.and_then(|index| self.starts[index]).ok_or_else(|| not_retained(NO_HISTORY))?;
         let horizon = self.reader.horizon(scope, history_keys::partition(path)).map_err(as_storage_error)?;
         let start = start.max(horizon.unwrap_or_default());
         if self.before < start {
             return Err(not_retained(format!("the history of this path begins at {} at this site", start.time().rfc3339())));
+        }
+        if matches!(kind, Some(RowKind::Object(phase, ())) if !phase.is_in_basic_history())
+            && self.reader.full_start(scope).map_err(as_storage_error)?.is_none_or(|start| self.before < start)
+        {
+            return Err(not_retained(NOT_FULL));
         }
         Ok(())
     }

@@ -44,6 +44,11 @@ impl HistoryReader {
         self.get_json(&history_keys::window(scope))
     }
 
+    /// Returns the first stamp from which the history of `scope` has all kinds of objects; `None` if it still lacks some.
+    pub fn full_start(&self, scope: Scope) -> Result<Option<Stamp>, BarrierError> {
+        Ok(self.window(scope)?.and_then(|window| window.full_start))
+    }
+
     pub(super) fn horizon(&self, scope: Scope, partition: &str) -> Result<Option<Stamp>, BarrierError> {
         self.get_json(&history_keys::horizon(scope, partition))
     }
@@ -62,6 +67,21 @@ impl HistoryReader {
     pub(super) fn former_value(&self, row: &RowKey, stamp: Stamp) -> Result<Option<FormerValue>, BarrierError> {
         let key = history_keys::former_value(row, stamp);
         self.get(&key)?.map(|value| FormerValue::decode(value.expose()).ok_or(BarrierError::Damaged(key))).transpose()
+    }
+
+    /// Returns the value that `row` had before the change `stamp`, if it had one that is retained.
+    pub(super) fn former_json<T: DeserializeOwned>(&self, row: &RowKey, stamp: Stamp) -> Result<Option<T>, BarrierError> {
+        let Some(FormerValue { state: FormerState::Present(ciphertext), .. }) = self.former_value(row, stamp)? else { return Ok(None) };
+        let value = decrypt_value(&self.keyring, row, &ciphertext)?;
+        serde_json::from_slice(value.expose()).map_err(|_| BarrierError::Damaged(row.clone()))
+    }
+
+    /// Returns the value of `row`, or the last one before its deletion.
+    pub(super) fn last_json<T: DeserializeOwned>(&self, row: &RowKey) -> Result<Option<T>, BarrierError> {
+        match self.get_json(row)? {
+            None => self.stamps(row, Stamp(0))?.pop().map_or(Ok(None), |stamp| self.former_json(row, stamp)),
+            present => Ok(present),
+        }
     }
 
     /// Returns the first stamp of `row` from `from` on.

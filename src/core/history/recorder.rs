@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 
-use super::objects::row_kind;
+use super::objects::kinds::row_kind;
 use super::rows::{AuthorTag, ChangeKind, ChangeRecord, FormerState, FormerValue};
 use super::{History, SCOPES};
 use crate::base::ChangeRecorder;
@@ -53,6 +53,8 @@ impl RowChange {
 
 impl ChangeRecorder for History {
     fn record(&self, txn: &mut Txn) -> Result<Vec<Txn>, EngineError> {
+        #[cfg(test)]
+        txn.written_rows().for_each(|(row, _)| super::objects::kinds::assert_declared(row));
         if !self.config().is_enabled() {
             return Ok(Vec::new());
         }

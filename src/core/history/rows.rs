@@ -12,6 +12,9 @@ pub(super) struct Window {
     /// See [`HistoryConfig::epoch`](super::HistoryConfig::epoch).
     pub epoch: Stamp,
     pub start: Stamp,
+    /// Since when all nodes record the objects that release 0.2.0 doesn't; `None` while a node of that release may lead.
+    #[serde(default)]
+    pub full_start: Option<Stamp>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 
+use super::catalog::is_below;
 use super::reader::HistoryReader;
 use super::rows::ChangeKind;
 use crate::base::history_keys::Stamp;
@@ -26,7 +27,13 @@ pub(crate) struct Selection {
 }
 
 impl Selection {
-    pub(super) fn matches(&self, stamp: Stamp, author: &Author) -> bool {
+    /// Reports whether the selection has any path in the folder at the complete `path`.
+    pub fn overlaps(&self, path: &str) -> bool {
+        is_below(path, &self.path) || is_below(&self.path, path)
+    }
+
+    /// Reports whether the selection has the time and the caller of a change.
+    pub fn matches(&self, stamp: Stamp, author: &Author) -> bool {
         let matches = |expected: &str, actual: &str| expected.is_empty() || expected == actual;
         (self.from..=self.to).contains(&stamp.time())
             && matches(&self.accessor, &author.accessor)

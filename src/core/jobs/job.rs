@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde::{Deserialize, Serialize};
 
-use crate::base::caller_name;
+use crate::base::author_of;
+use coffer_barrier::Author;
 use coffer_sdk::Caller;
 use coffer_types::NamespaceId;
 
@@ -112,18 +113,33 @@ pub struct JobSpec {
     /// Name of the caller that has submitted the job; empty if the server has.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub started_by: String,
+    /// Accessor of that caller's token.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub accessor: String,
+    /// Entity of that caller.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub entity_id: String,
 }
 
 impl JobSpec {
     /// Creates a job that the server submits by itself.
     pub fn new(kind: JobKind, namespace: NamespaceId, path: String) -> Self {
-        Self { kind, namespace, path, started_by: String::new() }
+        Self { kind, namespace, path, started_by: String::new(), accessor: String::new(), entity_id: String::new() }
     }
 
     /// Records that `caller` submits the job.
     #[must_use]
     pub fn started_by(self, caller: &Caller) -> Self {
-        Self { started_by: caller_name(caller), ..self }
+        self.with_author(author_of(caller))
+    }
+
+    pub(super) fn with_author(self, Author { accessor, entity_id, display_name }: Author) -> Self {
+        Self { started_by: display_name, accessor, entity_id, ..self }
+    }
+
+    /// Returns the author of the job's changes.
+    pub fn author(&self) -> Author {
+        Author { accessor: self.accessor.clone(), entity_id: self.entity_id.clone(), display_name: self.started_by.clone() }
     }
 }
 

@@ -70,6 +70,18 @@ impl JobStore {
         Ok(Some(job))
     }
 
+    /// Returns the jobs that callers have started, and that still run.
+    ///
+    /// # Errors
+    /// If storage cannot be read.
+    pub fn requested(&self, txn: &mut Txn) -> Result<Vec<Job>, BarrierError> {
+        let mut jobs = Vec::new();
+        for id in txn.children(&keys::jobs(), None, usize::MAX)? {
+            jobs.extend(self.get(txn, &id)?.filter(|job| job.state.is_active() && !job.spec.kind.is_cleanup()));
+        }
+        Ok(jobs)
+    }
+
     fn load(&self, id: &str) -> Result<Option<Job>, WriteError> {
         Ok(self.get(&mut self.ctx.begin()?, id)?)
     }
@@ -92,7 +104,7 @@ impl JobStore {
         let now_ms = self.ctx.now().0;
         let active = existing.as_ref().filter(|job| job.state.is_active());
         let job = Job {
-            spec: JobSpec { started_by: active.map_or(spec, |job| &job.spec).started_by.clone(), ..spec.clone() },
+            spec: spec.clone().with_author(active.map_or(spec, |job| &job.spec).author()),
             state: JobState::Running,
             submissions: existing.as_ref().map_or(1, |job| job.submissions + 1),
             failures: 0,

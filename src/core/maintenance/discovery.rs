@@ -122,6 +122,7 @@ impl Search {
             maintenance.jobs.submit_cleanup(entry.get()).await?;
             entry.remove();
         }
+        maintenance.submit_restored().await?;
         self.submit_entity_revocations().await
     }
 

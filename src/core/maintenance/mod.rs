@@ -12,6 +12,7 @@ mod identity_cleanup;
 mod mount_change;
 mod mount_cleanup;
 mod namespace_cleanup;
+mod restored;
 #[cfg(test)]
 mod tests;
 
@@ -64,6 +65,7 @@ impl JobExecutor for Maintenance {
     }
 
     fn complete(&self, spec: &JobSpec, txn: &mut Txn) -> Result<(), EngineError> {
+        txn.history_notes().author = spec.author();
         match &spec.kind {
             JobKind::DisableMount { mount_id } => self.disable_mount(txn, mount_id, spec),
             JobKind::MoveMount { mount_id, to_namespace, to } => self.move_mount(txn, mount_id, spec, to_namespace, to),

@@ -2,7 +2,7 @@
 
 use super::Maintenance;
 use crate::access::lease::OnFailure;
-use crate::jobs::{JobSpec, ProgressCounter};
+use crate::jobs::{JobKind, JobSpec, ProgressCounter};
 use crate::mounts::{MountEntry, MountPath};
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
@@ -15,6 +15,9 @@ const PASSES: usize = 3;
 impl Maintenance {
     pub(super) async fn drain_mount(&self, id: &str, spec: &JobSpec, progress: &ProgressCounter) -> Result<(), EngineError> {
         for _ in 0..PASSES {
+            if matches!(spec.kind, JobKind::DisableMount { .. }) {
+                MountPath::parse(&*self.ctx.namespaces()?, &spec.path).check_still_unprotected(&mut self.begin()?, id)?;
+            }
             let revocation = self.leases.bulk(OnFailure::Stop, progress);
             revocation.revoke_selected(&spec.path, |lease| lease.origin().mount_id == id).await?;
         }

@@ -51,6 +51,14 @@ impl<'a> MountPath<'a> {
         Ok(())
     }
 
+    /// Refuses to continue disabling the mount `id` if it has deletion protection by now.
+    pub fn check_still_unprotected(&self, txn: &mut Txn, id: &str) -> Result<(), EngineError> {
+        match self.find_row(txn)? {
+            Some((_, row)) if row.uuid == id => self.check_unprotected(&row),
+            _ => Ok(()),
+        }
+    }
+
     /// Replaces the row of the mount by a tombstone.
     pub fn disable(&self, txn: &mut Txn, scope: Scope, row: MountEntry) -> Result<(), EngineError> {
         self.check_unprotected(&row)?;

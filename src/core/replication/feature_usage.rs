@@ -74,6 +74,8 @@ impl FeatureUsage {
             F::Restore | F::FollowerReads | F::Switchover | F::NodeChecks | F::Drills => Ok(false),
             // Releases that have these don't report them when they join, and the downgrade guard can't tell them from earlier ones.
             F::DrReplication | F::PathsFilters | F::Namespaces | F::Plugins | F::ControlGroups | F::ReplicationConfig => Ok(false),
+            // An earlier release trims these rows of the history like any others.
+            F::FullHistory => Ok(false),
             // Only a scan of all groups or roles would find these.
             F::BulkChanges | F::ExtendedSchedules => Ok(false),
         }

@@ -126,6 +126,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Aws>] = &[
         "Reads the access key of a static role.",
         SyncHandler(|_, call, storage| static_role::credentials(call, storage)),
     )
+    .present_only()
     .id("aws-read-static-creds-name"),
     credentials_endpoint("creds/:name", Read).id("aws-generate-credentials"),
     credentials_endpoint("creds/:name", Update).id("aws-generate-credentials-with-parameters"),

@@ -40,10 +40,11 @@ use role::Role;
 
 use coffer_sdk::external::Connector;
 use coffer_sdk::mount_identity::CloudLogin;
-use coffer_sdk::root_rotation::RootCredential;
 use coffer_sdk::root_rotation::aws::RetiredKey;
+use coffer_sdk::root_rotation::{self, RootCredential};
+use coffer_sdk::toolkit::PasswordRotation;
 use coffer_sdk::toolkit::{RotationLocks, name_in_path, roles_api_path};
-use coffer_sdk::undo::PLAIN_ROLE;
+use coffer_sdk::undo::{Exception, HistoryRows, PLAIN_ROLE, Phase, RowKind, SETTINGS};
 use coffer_sdk::{
     Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, LeaseTtls, Mount, MountClass, PeriodicContext, Storage, open,
 };
@@ -54,7 +55,7 @@ const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Engine type `aws`.
 pub static KIND: EngineKind = EngineKind {
-    history: &[("role/", PLAIN_ROLE)],
+    history: HISTORY,
     page: Some(&page::PAGE),
     api_path,
     interval: Some(INTERVAL),
@@ -67,6 +68,15 @@ pub static KIND: EngineKind = EngineKind {
         )
     })
 };
+
+const HISTORY: HistoryRows = &[
+    ("config/root", root_rotation::CONFIG),
+    ("config/", SETTINGS),
+    ("role/", PLAIN_ROLE),
+    ("static-roles/", RowKind::Object(Phase::Accounts, static_role::StaticRole::undo)),
+    (static_role::OWNERS, RowKind::Exempt(Exception::Derived)),
+    ("due/", RowKind::Exempt(Exception::Derived)),
+];
 
 struct Aws {
     login: CloudLogin,

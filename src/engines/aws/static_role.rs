@@ -64,6 +64,21 @@ impl PasswordRotation for StaticRole {
     fn set_due(&mut self, due: u64) {
         self.due = due;
     }
+    fn has_same_account(&self, other: &Self) -> bool {
+        self.id == other.id
+    }
+    fn with_settings_of(self, former: &Self, _: Timestamp) -> Self {
+        let is_rescheduled = self.rotation_period != former.rotation_period && self.rotation_id.is_empty() && !self.secret_key.is_empty();
+        let due = if is_rescheduled { self.rotated + former.rotation_period } else { self.due };
+        Self { rotation_period: former.rotation_period, due, ..self }
+    }
+    /// The deletion has deleted the keys in AWS, so the role gets a new one at once.
+    fn reclaim_account(&mut self, name: &str, storage: &mut Storage<'_>) -> Result<(), EngineError> {
+        self.secret_key.clear();
+        self.rotation_id.clear();
+        self.due = 0;
+        self.claim_user(storage, name)
+    }
 }
 
 impl StaticRole {

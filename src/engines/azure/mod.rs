@@ -34,7 +34,8 @@ use principal::Principal;
 use crate::lease_role;
 use coffer_sdk::external::{Connector, TokenCache};
 use coffer_sdk::mount_identity::CloudLogin;
-use coffer_sdk::root_rotation::RootCredential;
+use coffer_sdk::root_rotation::{self, RootCredential};
+use coffer_sdk::undo::{HistoryRows, Phase, RowKind};
 use coffer_sdk::{Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, LeaseTtls, MountClass, PeriodicContext, Storage, open};
 use coffer_types::{Timestamp, Ttl};
 
@@ -43,6 +44,7 @@ const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Engine type `azure`.
 pub static KIND: EngineKind = EngineKind {
+    history: HISTORY,
     page: Some(&page::PAGE),
     interval: Some(INTERVAL),
     migrate: Some(migrate::migrate),
@@ -51,6 +53,8 @@ pub static KIND: EngineKind = EngineKind {
         open(Azure { login: CloudLogin::new(&mount), connector: mount.connector, tokens: TokenCache::default() }, endpoints::ENDPOINTS)
     })
 };
+
+const HISTORY: HistoryRows = &[(config::ROW, root_rotation::CONFIG), ("roles/", RowKind::Object(Phase::Accounts, role::undo))];
 
 struct Azure {
     login: CloudLogin,

@@ -14,6 +14,7 @@ use coffer_crypto::Entropy;
 use coffer_crypto::entropy::random_uuid;
 use coffer_sdk::mount_identity::CloudLogin;
 use coffer_sdk::toolkit::{StoredObject, name_in_path, with_fields};
+use coffer_sdk::undo::{Undo, UndoOutcome, restore_row};
 use coffer_sdk::{Call, EngineError, Reply, Storage};
 use coffer_types::{Ttl, fields_of};
 
@@ -54,6 +55,18 @@ impl StoredObject for Role {
         data.retain(|field, _| field != "persisted" && field != "obsolete");
         data
     }
+}
+
+/// Restores a role, unless it has a service principal: an undo changes nothing in Azure.
+pub(super) fn undo(undo: &mut Undo<'_>) -> Result<UndoOutcome, EngineError> {
+    let (former, current) = undo.load::<Role>()?;
+    if former.iter().chain(&current).all(|role| role.persisted.is_none()) {
+        return restore_row(undo);
+    }
+    if former.map(|role| role.to_response_data()) == current.map(|role| role.to_response_data()) {
+        return Ok(UndoOutcome::Unchanged);
+    }
+    Ok(UndoOutcome::Kept("its service principal was changed in Azure: read the former role, and write it again".to_owned()))
 }
 
 /// Generates a name for an application or a password.

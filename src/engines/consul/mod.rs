@@ -26,7 +26,7 @@ use coffer_sdk::Handler::SyncHandler;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::Connector;
 use coffer_sdk::toolkit::{ApiAccess, FromRequest, StoredObject};
-use coffer_sdk::undo::PLAIN_ROLE;
+use coffer_sdk::undo::{Exception, HistoryRows, PLAIN_ROLE, Phase, RowKind, restore_settings};
 use coffer_sdk::{
     Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, Fields, LeaseSpec, LeaseTtls, MountClass, PeriodicContext, Storage,
     WriteScope, open,
@@ -35,13 +35,19 @@ use coffer_types::Timestamp;
 
 /// Engine type `consul`.
 pub static KIND: EngineKind = EngineKind {
-    history: &[("roles/", PLAIN_ROLE)],
+    history: HISTORY,
     local: &[undelivered::ROWS],
     has_lease_rows: true,
     migrate: Some(migrate::migrate),
     migrate_lease: Some(migrate::migrate_lease),
     ..EngineKind::new("consul", MountClass::Secret, |mount| open(Consul { connector: mount.connector }, ENDPOINTS))
 };
+
+const HISTORY: HistoryRows = &[
+    ("config/access", RowKind::Object(Phase::Settings, |undo| restore_settings(undo, &["token"]))),
+    ("roles/", PLAIN_ROLE),
+    (undelivered::ROWS, RowKind::Exempt(Exception::Issued)),
+];
 
 const ADDRESS: &[Field] = &[
     Field::new("address", Text, "Address of Consul's HTTP API: HOST:8500. Required."),

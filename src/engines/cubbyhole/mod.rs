@@ -7,16 +7,20 @@ use serde_json::{Map, Value};
 
 use coffer_sdk::Handler::SyncHandler;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::undo::{Exception, HistoryRows, RowKind};
 use coffer_sdk::{Call, Endpoint, Engine, EngineError, EngineKind, Fields, MountClass, Reply, Storage, WriteScope, open};
 
 /// The kind `cubbyhole`: one mount, created at initialization.
 pub static KIND: EngineKind = EngineKind {
+    history: HISTORY,
     mountable: false,
     // The path after the HMAC of the token.
     api_path: |_, row| row.split_once('/').map_or(row, |(_, path)| path).to_owned(),
     is_self_contained: true,
     ..EngineKind::new("cubbyhole", MountClass::Secret, |_| open(Cubbyhole, ENDPOINTS))
 };
+
+const HISTORY: HistoryRows = &[("", RowKind::Exempt(Exception::Issued))];
 
 struct Cubbyhole;
 

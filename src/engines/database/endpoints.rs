@@ -74,7 +74,8 @@ pub(super) static ENDPOINTS: &[Endpoint<Database>] = &[
         &[Read],
         "Reads the password of a static role.",
         SyncHandler(|_, call, storage| static_role::credentials(call, storage)),
-    ),
+    )
+    .present_only(),
     Endpoint::new(
         "rotate-role/:name",
         &[Update],

@@ -46,9 +46,9 @@ use static_role::StaticRole;
 
 use coffer_sdk::database_plugin::UserRequest;
 use coffer_sdk::migrate::same_lease_data;
-use coffer_sdk::root_rotation::RootCredential;
+use coffer_sdk::root_rotation::{self, RootCredential};
 use coffer_sdk::toolkit::{PasswordRotation, RotationLocks, name_in_path};
-use coffer_sdk::undo::PLAIN_ROLE;
+use coffer_sdk::undo::{Exception, HistoryRows, PLAIN_ROLE, Phase, RowKind};
 use coffer_sdk::{
     Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, LeaseTtls, Mount, MountClass, PeriodicContext, Storage, open,
 };
@@ -59,7 +59,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Engine type `database`.
 pub static KIND: EngineKind = EngineKind {
-    history: &[("role/", PLAIN_ROLE)],
+    history: HISTORY,
     page: Some(&page::PAGE),
     api_path: |_, row| api_path(row),
     interval: Some(INTERVAL),
@@ -68,6 +68,13 @@ pub static KIND: EngineKind = EngineKind {
     migrate_lease: Some(|_, data| same_lease_data(data, "username")),
     ..EngineKind::new("database", MountClass::Secret, |mount| open(Database::new(&mount), endpoints::ENDPOINTS))
 };
+
+const HISTORY: HistoryRows = &[
+    ("config/", root_rotation::CONFIG),
+    ("role/", PLAIN_ROLE),
+    ("static-role/", RowKind::Object(Phase::Accounts, StaticRole::undo)),
+    ("due/", RowKind::Exempt(Exception::Derived)),
+];
 
 struct Database {
     plugins: OpenPlugins,

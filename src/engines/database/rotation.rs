@@ -74,7 +74,10 @@ pub(super) async fn run_role_rotation(
     let plugin = plugin(engine, &connection, &role, storage)?;
     let changed = plugin.set_password(&role.username, &next, &role.rotation_statements).await;
     changed.map_err(|error| error.of(&role.db_name).into_retryable())?;
-    if connection.is_self_managed() {
+    // A user may be unable to log in to the connection's database, so only a former password that still works is evidence.
+    let is_suspect =
+        !role.rotation_statements.is_empty() && !connection.is_self_managed() && is_unchanged(engine, &connection, &role).await;
+    if connection.is_self_managed() || is_suspect {
         verify_new_password(engine, &role.db_name, &connection.as_user(&role.username, &next, None)).await?;
     }
     (after.password, after.rotated) = (next, now.secs());
@@ -89,7 +92,7 @@ impl RootCredential for Database {
     }
 
     fn fields(&self) -> CredentialFields {
-        CredentialFields::new("username", "password").stored_at("/details")
+        CredentialFields::new("username", "password").stored_at("/details").rotation_state(&["next_password"])
     }
 
     fn servers(&self, config: &Value) -> Vec<String> {

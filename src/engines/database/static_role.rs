@@ -7,6 +7,7 @@ use super::connection::ConnectionConfig;
 use super::credential_config::CredentialConfig;
 use super::role::Role;
 use super::{Database, DatabaseTask, connection, name, password, rotation, statement};
+use coffer_sdk::root_rotation::check_static_account;
 use coffer_sdk::toolkit::{PasswordRotation, RotationTrigger, Schedule, StoredObject};
 use coffer_sdk::{Call, EngineError, FieldData, Mount, Reply, Storage};
 use coffer_types::{Timestamp, object};
@@ -49,6 +50,10 @@ impl StaticRole {
             None => self.password.clear(),
         }
         Ok(())
+    }
+
+    fn next_due(&self, rotated: u64, now: u64) -> u64 {
+        self.schedule.due(if rotated == 0 { now } else { rotated }, now)
     }
 
     /// Adds the schedule and the last rotation to the fields of a response.
@@ -104,6 +109,21 @@ impl PasswordRotation for StaticRole {
     fn set_due(&mut self, due: u64) {
         self.due = due;
     }
+    fn has_same_account(&self, other: &Self) -> bool {
+        self.username == other.username && self.db_name == other.db_name
+    }
+    fn with_settings_of(self, former: &Self, now: Timestamp) -> Self {
+        let is_rescheduled = self.schedule != former.schedule && self.next_password.is_none();
+        let due = if is_rescheduled { former.next_due(self.rotated, now.secs()) } else { self.due };
+        Self {
+            password: self.password,
+            next_password: self.next_password,
+            rotated: self.rotated,
+            too_late: self.too_late,
+            due,
+            ..former.clone()
+        }
+    }
 }
 
 /// `POST static-roles/:name`: changes the password at once, to one that only Coffer knows.
@@ -144,6 +164,9 @@ pub(super) async fn write(engine: &Database, call: &Call<'_>, storage: &mut Stor
         return Err(EngineError::invalid(format!("{:?} {text}", role.username)));
     }
     let is_same = before.as_ref().is_some_and(|before| before.db_name == role.db_name);
+    if !is_same {
+        check_static_account(engine, call.mount, &ConnectionConfig::row(&role.db_name), &role.username, storage)?;
+    }
     role.learn_password(data, &connection, is_same)?;
     if before.is_none() || data.get("skip_import_rotation").is_some() {
         role.skip_import_rotation = data.flag("skip_import_rotation")?.unwrap_or(connection.skip_static_role_import_rotation);
@@ -166,8 +189,7 @@ pub(super) async fn write(engine: &Database, call: &Call<'_>, storage: &mut Stor
 
 /// Stores a role whose password is not changed now.
 fn settle(call: &Call<'_>, storage: &mut Storage<'_>, before: Option<&StaticRole>, mut role: StaticRole) -> Reply {
-    let now = call.now.secs();
-    role.due = role.schedule.due(if role.rotated == 0 { now } else { role.rotated }, now);
+    role.due = role.next_due(role.rotated, call.now.secs());
     role.store(storage, call.captures.get("name"), before);
     Reply::empty()
 }

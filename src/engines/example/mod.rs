@@ -17,6 +17,7 @@ use coffer_sdk::FieldType::{Duration, Integer, Text};
 use coffer_sdk::Handler::SyncHandler;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::toolkit::{FromRequest, StoredObject, name_in_path, with_fields};
+use coffer_sdk::undo::{Exception, HistoryRows, PLAIN_ROLE, RowKind};
 use coffer_sdk::{
     Body, Call, Endpoint, Engine, EngineError, EngineKind, Field, Fields, LeaseSpec, MountClass, PeriodicContext, Reply, Storage,
     WriteScope, open,
@@ -28,7 +29,9 @@ const LOGINS: &str = "logins/";
 
 /// Engine kind `example`.
 pub static KIND: EngineKind =
-    EngineKind { local: &[LOGINS], ..EngineKind::new("example", MountClass::Secret, |_| open(Example, ENDPOINTS)) };
+    EngineKind { history: HISTORY, local: &[LOGINS], ..EngineKind::new("example", MountClass::Secret, |_| open(Example, ENDPOINTS)) };
+
+const HISTORY: HistoryRows = &[("roles/", PLAIN_ROLE), (LOGINS, RowKind::Exempt(Exception::Issued))];
 
 const ROLE: &[Field] = &[
     Field::new("password_length", Integer, "Length of passwords, from 8 to 64 characters.").with_default("20"),

@@ -10,6 +10,7 @@ use super::client::{SigningKey, account_name};
 use super::{Gcp, GcpTask};
 use coffer_crypto::entropy::{random, random_base62};
 use coffer_sdk::toolkit::name_in_path;
+use coffer_sdk::undo::{Undo, UndoOutcome};
 use coffer_sdk::{Call, EngineError, Reply, Storage};
 use coffer_types::fields_of;
 use coffer_types::text::is_name;
@@ -53,6 +54,16 @@ fn prefix(call: &Call<'_>) -> &'static str {
 /// Returns the row of the account in the request's path.
 fn row(call: &Call<'_>) -> Result<String, EngineError> {
     Ok([prefix(call), name_in_path(call, "name")?].concat())
+}
+
+/// Names a changed account: an undo changes nothing in Google Cloud.
+pub(super) fn undo(undo: &mut Undo<'_>) -> Result<UndoOutcome, EngineError> {
+    let settings = |account: Account| fields_of(&Account { version: String::new(), bindings_version: String::new(), key: None, ..account });
+    let (former, current) = undo.load::<Account>()?;
+    if former.map(settings) == current.map(settings) {
+        return Ok(UndoOutcome::Unchanged);
+    }
+    Ok(UndoOutcome::Kept("its service account was changed in Google Cloud: read the former settings, and write them again".to_owned()))
 }
 
 fn new_version(call: &Call<'_>) -> String {

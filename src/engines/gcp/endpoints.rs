@@ -117,7 +117,8 @@ pub(super) static ENDPOINTS: &[Endpoint<Gcp>] = &[
         "Generates an access token.",
         AsyncHandler(|engine, call, storage| Box::pin(impersonation::token(engine, call, storage))),
     )
-    .writes(WriteScope::Nothing),
+    .writes(WriteScope::Nothing)
+    .present_only(),
 ];
 
 const fn write_account(pattern: &'static str, help: &'static str) -> Endpoint<Gcp> {
@@ -142,6 +143,7 @@ const fn token(pattern: &'static str) -> Endpoint<Gcp> {
         AsyncHandler(|engine, call, storage| Box::pin(credentials::token(engine, call, storage))),
     )
     .writes(WriteScope::Nothing)
+    .present_only()
 }
 
 const fn key(pattern: &'static str) -> Endpoint<Gcp> {

@@ -40,7 +40,8 @@ use credentials::KeyRequest;
 
 use coffer_sdk::external::{Connector, TokenCache};
 use coffer_sdk::mount_identity::CloudLogin;
-use coffer_sdk::root_rotation::RootCredential;
+use coffer_sdk::root_rotation::{self, RootCredential};
+use coffer_sdk::undo::{Exception, HistoryRows, Phase, RowKind, SETTINGS};
 use coffer_sdk::{Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, LeaseTtls, MountClass, PeriodicContext, Storage, open};
 use coffer_types::Timestamp;
 
@@ -49,6 +50,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Engine type `gcp`.
 pub static KIND: EngineKind = EngineKind {
+    history: HISTORY,
     page: Some(&page::PAGE),
     local: &[credentials::LEASED_KEYS],
     has_lease_rows: true,
@@ -60,6 +62,15 @@ pub static KIND: EngineKind = EngineKind {
         open(Gcp { login: CloudLogin::new(&mount), connector: mount.connector, tokens: TokenCache::default() }, endpoints::ENDPOINTS)
     })
 };
+
+const HISTORY: HistoryRows = &[
+    (config::ROW, root_rotation::CONFIG),
+    (account::ROLESETS, RowKind::Object(Phase::Accounts, account::undo)),
+    (account::STATIC_ACCOUNTS, RowKind::Object(Phase::Accounts, account::undo)),
+    ("impersonated-account/", SETTINGS),
+    (credentials::LEASED_KEYS, RowKind::Exempt(Exception::Issued)),
+    (cleanup::QUEUE, RowKind::Exempt(Exception::Derived)),
+];
 
 struct Gcp {
     login: CloudLogin,

@@ -23,18 +23,21 @@ use config::Config;
 use objects::{CreatedObjects, ObjectSpec};
 
 use coffer_sdk::toolkit::{name_in_path, roles_api_path};
-use coffer_sdk::undo::PLAIN_ROLE;
+use coffer_sdk::undo::{HistoryRows, PLAIN_ROLE, Phase, RowKind, restore_settings};
 use coffer_sdk::{Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, Mount, MountClass, PeriodicContext, Storage, open};
 use coffer_types::Timestamp;
 
 /// Engine type `kubernetes`.
 pub static KIND: EngineKind = EngineKind {
-    history: &[("role/", PLAIN_ROLE)],
+    history: HISTORY,
     api_path: roles_api_path,
     migrate: Some(migrate::migrate),
     migrate_lease: Some(migrate::migrate_lease),
     ..EngineKind::new("kubernetes", MountClass::Secret, |mount| open(Kubernetes { mount }, endpoints::ENDPOINTS))
 };
+
+const HISTORY: HistoryRows =
+    &[("config", RowKind::Object(Phase::Settings, |undo| restore_settings(undo, &["jwt"]))), ("role/", PLAIN_ROLE)];
 
 struct Kubernetes {
     mount: Mount,

@@ -5,9 +5,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Ldap;
 use super::directory::Session;
-use coffer_sdk::{EngineError, Storage};
+use super::{Ldap, config};
+use coffer_sdk::root_rotation::check_static_account;
+use coffer_sdk::{EngineError, Mount, Storage};
 
 /// Longest username, in bytes. It is part of row names.
 const USERNAME_BYTES_MAX: usize = 256;
@@ -78,6 +79,22 @@ pub(super) fn claim(storage: &mut Storage<'_>, username: &str, owner: &str) -> R
             Ok(())
         }
     }
+}
+
+/// Checks that no configuration logs in as `dn`.
+pub(super) fn check_unused(
+    engine: &Ldap,
+    mount: &Mount,
+    dn: &str,
+    session: &Session,
+    storage: &mut Storage<'_>,
+) -> Result<(), EngineError> {
+    if dn.eq_ignore_ascii_case(&session.config.binddn) {
+        return Err(EngineError::invalid(format!(
+            "{dn:?} is the account that Coffer itself logs in with: rotate-root changes its password"
+        )));
+    }
+    check_static_account(engine, mount, config::ROW, dn, storage)
 }
 
 /// Removes the owner of an account.

@@ -54,7 +54,8 @@ pub(super) static ENDPOINTS: &[Endpoint<Ldap>] = &[
         &[Read],
         "Reads the password of a static role.",
         SyncHandler(|_, call, storage| static_role::credentials(call, storage)),
-    ),
+    )
+    .present_only(),
     Endpoint::new(
         "rotate-role/*name",
         &[Update],

@@ -8,6 +8,7 @@ use super::account::{self, Account};
 use super::check_out::{self, CheckOut, ServiceAccount};
 use super::{Ldap, LdapTask, name, password};
 use coffer_sdk::toolkit::StoredObject;
+use coffer_sdk::undo::{Undo, UndoOutcome};
 use coffer_sdk::{Call, EngineError, Reply, Storage};
 use coffer_types::fields_of;
 
@@ -17,7 +18,7 @@ const ACCOUNTS_MAX: usize = 200;
 const DAY: u64 = 24 * 60 * 60;
 
 /// Stored set. Times are in seconds.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LibrarySet {
     pub(super) service_account_names: Vec<String>,
     pub(super) ttl: u64,
@@ -80,7 +81,8 @@ pub(super) async fn write(engine: &Ldap, call: &Call<'_>, storage: &mut Storage<
     let mut session = engine.log_in(storage).await?;
     let mut accounts = Vec::new();
     for username in coming {
-        session.find(username, "").await?;
+        let dn = session.find(username, "").await?;
+        account::check_unused(engine, call.mount, &dn, &session, storage)?;
         let next_password = Some(password::generate(call.mount, &session.config)?);
         let account = Account { username: username.clone(), next_password, ..Account::default() };
         storage.put_json(&check_out::row(&name, username), &ServiceAccount { account, borrower: None });
@@ -122,4 +124,34 @@ pub(super) fn delete(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply
     }
     storage.delete(&LibrarySet::row(&name));
     Ok(Reply::empty())
+}
+
+/// Restores a set. Removed accounts return with their last passwords. Added ones stay, because only Coffer has theirs.
+pub(super) fn undo(undo: &mut Undo<'_>) -> Result<UndoOutcome, EngineError> {
+    let name = undo.name;
+    let (mut set, current) = match undo.load::<LibrarySet>()? {
+        (None, None) => return Ok(UndoOutcome::Unchanged),
+        (None, Some(_)) => {
+            return Ok(UndoOutcome::Kept("it has the only copies of its passwords, so an undo doesn't remove it".to_owned()));
+        }
+        (Some(former), current) => (former, current),
+    };
+    let present = current.as_ref().map_or(&[][..], |current| &current.service_account_names);
+    for username in set.service_account_names.iter().filter(|username| !present.contains(username)) {
+        let row = check_out::row(name, username);
+        let stored = undo.find_last(&row, |storage| Ok(storage.get_json::<ServiceAccount>(&row)?))?;
+        let stored = stored.ok_or_else(|| EngineError::Invalid(format!("the password of {username:?} is no longer in the history")))?;
+        account::claim(&mut undo.current, username, undo.row)?;
+        undo.current.put_json(&row, &stored);
+    }
+    let added = Vec::from_iter(present.iter().filter(|username| !set.service_account_names.contains(username)).cloned());
+    if !added.is_empty() {
+        undo.report.omit(format!("these accounts stay, because only Coffer has their passwords: {}", added.join(", ")));
+        set.service_account_names.extend(added);
+    }
+    if current.as_ref() == Some(&set) {
+        return Ok(UndoOutcome::Unchanged);
+    }
+    undo.current.put_json(undo.row, &set);
+    Ok(UndoOutcome::Restored)
 }

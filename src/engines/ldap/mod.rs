@@ -39,9 +39,9 @@ use serde_json::{Map, Value};
 
 use check_out::CheckOut;
 use coffer_sdk::external::Connector;
-use coffer_sdk::root_rotation::RootCredential;
+use coffer_sdk::root_rotation::{self, RootCredential};
 use coffer_sdk::toolkit::{PasswordRotation, RotationLocks};
-use coffer_sdk::undo::PLAIN_ROLE;
+use coffer_sdk::undo::{Exception, HistoryRows, PLAIN_ROLE, Phase, RowKind};
 use coffer_sdk::{
     Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, LeaseTtls, Mount, MountClass, PeriodicContext, Storage, open,
 };
@@ -54,7 +54,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Engine type `ldap`.
 pub static KIND: EngineKind = EngineKind {
-    history: &[("role/", PLAIN_ROLE)],
+    history: HISTORY,
     former_name: Some("openldap"),
     api_path: |_, row| api_path(row),
     interval: Some(INTERVAL),
@@ -62,6 +62,16 @@ pub static KIND: EngineKind = EngineKind {
     migrate_lease: Some(migrate::migrate_lease),
     ..EngineKind::new("ldap", MountClass::Secret, |mount| open(Ldap::new(&mount), endpoints::ENDPOINTS))
 };
+
+const HISTORY: HistoryRows = &[
+    ("config", root_rotation::CONFIG),
+    ("role/", PLAIN_ROLE),
+    ("static-role/", RowKind::Object(Phase::Accounts, StaticRole::undo)),
+    ("library/", RowKind::Object(Phase::Accounts, library::undo)),
+    ("account/", RowKind::Part),
+    ("managed/", RowKind::Exempt(Exception::Derived)),
+    ("due/", RowKind::Exempt(Exception::Derived)),
+];
 
 struct Ldap {
     connector: Arc<dyn Connector>,

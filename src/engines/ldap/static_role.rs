@@ -25,6 +25,13 @@ pub(super) struct StaticRole {
 }
 
 impl StaticRole {
+    fn with_period(self, rotation_period: u64) -> Self {
+        // During a rotation, the role is scheduled for its retry.
+        let is_rotating = self.account.next_password.is_some();
+        let due = if is_rotating { self.due } else { self.due.saturating_sub(self.rotation_period) + rotation_period };
+        Self { rotation_period, due, ..self }
+    }
+
     /// Adds the account and the last rotation to the fields of a response.
     fn with_account(&self, mut fields: Map<String, Value>) -> Map<String, Value> {
         let account = json!({ "username": self.account.username, "dn": self.account.dn, "rotation_period": self.rotation_period });
@@ -66,6 +73,15 @@ impl PasswordRotation for StaticRole {
     fn set_due(&mut self, due: u64) {
         self.due = due;
     }
+    fn has_same_account(&self, other: &Self) -> bool {
+        self.account.username.eq_ignore_ascii_case(&other.account.username)
+    }
+    fn with_settings_of(self, former: &Self, _: Timestamp) -> Self {
+        self.with_period(former.rotation_period)
+    }
+    fn reclaim_account(&mut self, name: &str, storage: &mut Storage<'_>) -> Result<(), EngineError> {
+        account::claim(storage, &self.account.username, &Self::row(name))
+    }
 }
 
 /// `POST static-role/:name`: a new role changes the password at once, to one that only Coffer knows.
@@ -99,22 +115,15 @@ pub(super) async fn write(engine: &Ldap, call: &Call<'_>, storage: &mut Storage<
         if skips.is_some() {
             return Err(EngineError::invalid("skip_import_rotation has no effect on updates"));
         }
-        // During a rotation, the role is scheduled for its retry.
-        if role.account.next_password.is_none() {
-            role.due = before.due.saturating_sub(before.rotation_period) + role.rotation_period;
-        }
-        role.store(storage, &name, Some(before));
+        let updated = StaticRole { account: role.account, ..before.clone() };
+        updated.with_period(role.rotation_period).store(storage, &name, Some(before));
         return Ok(Reply::empty());
     }
     account::claim(storage, &role.account.username, &StaticRole::row(&name))?;
     // Check first: a role that can never work must not be stored.
     let mut session = engine.log_in(storage).await?;
     let dn = session.find(&role.account.username, &role.account.dn).await?;
-    if dn.eq_ignore_ascii_case(&session.config.binddn) {
-        return Err(EngineError::invalid(format!(
-            "{dn:?} is the account that Coffer itself logs in with: rotate-root changes its password"
-        )));
-    }
+    account::check_unused(engine, call.mount, &dn, &session, storage)?;
     if skips.unwrap_or(session.config.skip_static_role_import_rotation) {
         role.due = now + role.rotation_period;
         role.store(storage, &name, None);

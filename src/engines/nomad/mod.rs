@@ -26,7 +26,7 @@ use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::Connector;
 use coffer_sdk::migrate::same_lease_data;
 use coffer_sdk::toolkit::{ApiAccess, FromRequest, StoredObject};
-use coffer_sdk::undo::PLAIN_ROLE;
+use coffer_sdk::undo::{Exception, HistoryRows, PLAIN_ROLE, Phase, RowKind, SETTINGS, restore_settings};
 use coffer_sdk::{
     Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, Fields, LeaseSpec, LeaseTtls, MountClass, PeriodicContext, Reply,
     Storage, WriteScope, open,
@@ -35,13 +35,21 @@ use coffer_types::Timestamp;
 
 /// Engine type `nomad`.
 pub static KIND: EngineKind = EngineKind {
-    history: &[("role/", PLAIN_ROLE)],
+    history: HISTORY,
     local: &[credentials::ACCESSORS, undelivered::ROWS],
     has_lease_rows: true,
     migrate: Some(migrate::migrate),
     migrate_lease: Some(|_, data| same_lease_data(data, "accessor_id")),
     ..EngineKind::new("nomad", MountClass::Secret, |mount| open(Nomad { connector: mount.connector }, ENDPOINTS))
 };
+
+const HISTORY: HistoryRows = &[
+    ("config/access", RowKind::Object(Phase::Settings, |undo| restore_settings(undo, &["token"]))),
+    (credentials::LEASE_CONFIG, SETTINGS),
+    ("role/", PLAIN_ROLE),
+    (credentials::ACCESSORS, RowKind::Exempt(Exception::Issued)),
+    (undelivered::ROWS, RowKind::Exempt(Exception::Issued)),
+];
 
 const ADDRESS: &[Field] = &[
     Field::new("address", Text, "URL of Nomad's HTTP API: https://HOST:4646. Required."),

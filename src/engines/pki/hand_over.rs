@@ -20,6 +20,7 @@ pub(super) fn api_path(_: &Mount, row: &str) -> String {
     let object = PATHS.iter().find_map(|(folder, path)| Some([path, row.strip_prefix(folder)?].concat()));
     object.unwrap_or_else(|| match row.split_once('/') {
         Some(("revocation-queue", _)) => "certs/revocation-queue".to_owned(),
+        Some(("cluster", "path")) => "config/cluster".to_owned(),
         Some(("unified", _)) => "certs/unified-revoked".to_owned(),
         Some(("listed" | "expires", entry)) => ["cert/", entry.rsplit('.').next().unwrap_or(entry)].concat(),
         _ => row.to_owned(),

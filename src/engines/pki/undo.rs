@@ -3,10 +3,10 @@
 use super::issuers::{self, Issuer};
 use super::keys::{Key, PRIVATE};
 use super::references::{ISSUERS, KEYS, References};
-use super::role;
+use super::{acme, certs, crl, revoke, role, urls};
 use coffer_sdk::EngineError;
 use coffer_sdk::Operation::Update;
-use coffer_sdk::undo::{HistoryRows, PLAIN_ROLE, Phase, RowKind, Undo, UndoOutcome};
+use coffer_sdk::undo::{Exception, HistoryRows, PLAIN_ROLE, Phase, RowKind, SETTINGS, Undo, UndoOutcome};
 
 pub(super) const HISTORY: HistoryRows = &[
     (role::ROWS, PLAIN_ROLE),
@@ -17,7 +17,23 @@ pub(super) const HISTORY: HistoryRows = &[
     (ISSUERS.rows, RowKind::Object(Phase::Data, restore_issuer)),
     (ISSUERS.names, RowKind::Part),
     (ISSUERS.defaults, RowKind::Object(Phase::Defaults, |undo| restore_default(undo, &ISSUERS))),
+    (crl::CONFIG_ROW, RowKind::Object(Phase::Settings, crl::restore_config)),
+    ("config/", SETTINGS),
+    (urls::CLUSTER, SETTINGS),
+    (certs::CERTS, ISSUED),
+    (certs::ROOTS, ISSUED),
+    (revoke::REVOKED, ISSUED),
+    (revoke::ISSUERS, ISSUED),
+    (acme::ROWS, ISSUED),
+    ("unified/", ISSUED),
+    ("revocation-queue/", ISSUED),
+    (certs::EXPIRES, DERIVED),
+    (revoke::LISTED, DERIVED),
+    ("cluster/", DERIVED),
 ];
+
+const ISSUED: RowKind = RowKind::Exempt(Exception::Issued);
+const DERIVED: RowKind = RowKind::Exempt(Exception::Derived);
 
 fn restore_key(undo: &mut Undo<'_>) -> Result<UndoOutcome, EngineError> {
     let (mut key, current) = match undo.load::<Key>()? {
@@ -78,7 +94,7 @@ fn restore_name(undo: &mut Undo<'_>, references: &References, current: &str, for
     match references.rename(&mut undo.current, undo.name, current, former) {
         Ok(()) => Ok(former.to_owned()),
         Err(EngineError::Invalid(_)) => {
-            undo.note(format!("its name {former:?} is taken"));
+            undo.report.omit(format!("its name {former:?} is taken"));
             Ok(current.to_owned())
         }
         Err(error) => Err(error),

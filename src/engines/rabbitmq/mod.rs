@@ -26,7 +26,7 @@ use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::Connector;
 use coffer_sdk::migrate::same_lease_data;
 use coffer_sdk::toolkit::{FromRequest, StoredObject};
-use coffer_sdk::undo::PLAIN_ROLE;
+use coffer_sdk::undo::{HistoryRows, PLAIN_ROLE, Phase, RowKind, SETTINGS, restore_settings};
 use coffer_sdk::{
     Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, Fields, LeaseSpec, LeaseTtls, MountClass, PeriodicContext, Storage,
     WriteScope, open,
@@ -35,11 +35,17 @@ use coffer_types::Timestamp;
 
 /// Engine type `rabbitmq`.
 pub static KIND: EngineKind = EngineKind {
-    history: &[("roles/", PLAIN_ROLE)],
+    history: HISTORY,
     migrate: Some(migrate::migrate),
     migrate_lease: Some(|_, data| same_lease_data(data, "username")),
     ..EngineKind::new("rabbitmq", MountClass::Secret, |mount| open(RabbitMq { connector: mount.connector.clone() }, ENDPOINTS))
 };
+
+const HISTORY: HistoryRows = &[
+    ("config/connection", RowKind::Object(Phase::Settings, |undo| restore_settings(undo, &["password"]))),
+    (credentials::LEASE_CONFIG, SETTINGS),
+    ("roles/", PLAIN_ROLE),
+];
 
 const OF_CONNECTION: Fields = Fields::Typed(&[&[
     Field::new("connection_uri", Text, "URL of the management API: http://HOST:15672. Required."),

@@ -29,7 +29,7 @@ use serde_json::{Map, json};
 use authority::Authority;
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
-use coffer_sdk::undo::PLAIN_ROLE;
+use coffer_sdk::undo::{Exception, HistoryRows, KEY, PLAIN_ROLE, RowKind, SETTINGS};
 use coffer_sdk::{
     Access, Endpoint, Engine, EngineError, EngineKind, LeaseSpec, MountClass, PeriodicContext, Reply, Storage, WriteScope, open,
 };
@@ -37,7 +37,7 @@ use coffer_types::RowKey;
 
 /// The kind `ssh`.
 pub static KIND: EngineKind = EngineKind {
-    history: &[("role/", PLAIN_ROLE)],
+    history: HISTORY,
     managed_keys: authority::managed_keys,
     page: Some(&page::PAGE),
     api_path: |_, row| match row.strip_prefix(role::ROLES) {
@@ -53,6 +53,9 @@ pub static KIND: EngineKind = EngineKind {
     is_self_contained: true,
     ..EngineKind::new("ssh", MountClass::Secret, |_| open(Ssh { authority: ArcSwapOption::empty() }, ENDPOINTS))
 };
+
+const HISTORY: HistoryRows =
+    &[(role::ROLES, PLAIN_ROLE), (authority::ROW, KEY), (otp::ZERO_ADDRESS, SETTINGS), (otp::OTPS, RowKind::Exempt(Exception::Issued))];
 
 struct Ssh {
     authority: ArcSwapOption<Authority>,

@@ -22,6 +22,7 @@ use coffer_sdk::Handler::SyncHandler;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::toolkit::name_in_path;
 use coffer_sdk::totp::TotpKey;
+use coffer_sdk::undo::{Exception, HistoryRows, KEY, RowKind};
 use coffer_sdk::{
     Call, Endpoint, Engine, EngineError, EngineKind, Field, Fields, MountClass, Page, PeriodicContext, Reply, Storage, WriteScope, open,
 };
@@ -37,6 +38,7 @@ const PART: usize = 500;
 
 /// The kind `totp`.
 pub static KIND: EngineKind = EngineKind {
+    history: HISTORY,
     page: Some(&page::PAGE),
     api_path: |_, row| row.strip_prefix(KEYS).map_or_else(|| row.to_owned(), |name| format!("keys/{name}")),
     local: &[USED],
@@ -45,6 +47,8 @@ pub static KIND: EngineKind = EngineKind {
     is_self_contained: true,
     ..EngineKind::new("totp", MountClass::Secret, |_| open(Totp, ENDPOINTS))
 };
+
+const HISTORY: HistoryRows = &[(KEYS, KEY), (USED, RowKind::Exempt(Exception::Issued))];
 
 const OF_KEYS: Fields = Fields::Typed(&[&[
     Field::new("generate", Flag, "Generates a key, instead of importing one.").with_default("false"),
@@ -68,7 +72,7 @@ static ENDPOINTS: &[Endpoint<Totp>] = &[
     Endpoint::new("keys/:name", &[Read], "Returns the settings of a key, without the secret.", SyncHandler(describe)),
     Endpoint::new("keys/:name", &[Update], "Generates or imports a key.", SyncHandler(key::write)).fields(OF_KEYS),
     Endpoint::new("keys/:name", &[Delete], "Deletes a key.", SyncHandler(delete)),
-    Endpoint::new("code/:name", &[Read], "Returns the current code of a key.", SyncHandler(show_code)),
+    Endpoint::new("code/:name", &[Read], "Returns the current code of a key.", SyncHandler(show_code)).present_only(),
     Endpoint::new("code/:name", &[Update], "Verifies a code, which is valid once.", SyncHandler(check_code))
         .fields(CODE)
         .writes(WriteScope::Local),

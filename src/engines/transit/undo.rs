@@ -1,17 +1,29 @@
 //! Undo of keys. It removes no version, because clients may have its ciphertexts, and a key that was exportable stays so.
 
+use std::collections::BTreeMap;
+
+use super::import::WRAPPING_KEY;
 use super::key_type::KeyType;
+use super::managed;
 use super::merge::{has_material, merge_versions};
-use super::transit_key::{self, KEYS, TransitKey, put_version, version, version_row};
-use coffer_sdk::Operation::Update;
-use coffer_sdk::undo::{HistoryRows, Phase, RowKind, Undo, UndoOutcome, if_retained, purge_if_deleted};
+use super::transit_key::{self, KEYS, TransitKey, Version, put_version, version, version_row};
+use coffer_sdk::Operation::{Create, Update};
+use coffer_sdk::undo::{Exception, HistoryRows, Phase, RowKind, SETTINGS, Undo, UndoOutcome, if_retained, purge_if_deleted};
 use coffer_sdk::{EngineError, Storage};
 use coffer_types::Timestamp;
 
-const VERSIONS: &str = "version/";
-const NAME_TAKEN: &str = "another key has this name, and can't hold the former one: delete it, then repeat the undo with force";
+type KeyVersions = BTreeMap<u32, Version>;
 
-pub(super) const HISTORY: HistoryRows = &[(KEYS, RowKind::Object(Phase::Keys, restore_key)), (VERSIONS, RowKind::Part)];
+const VERSIONS: &str = "version/";
+
+pub(super) const HISTORY: HistoryRows = &[
+    (KEYS, RowKind::Object(Phase::Keys, restore_key)),
+    (VERSIONS, RowKind::Part),
+    ("config/", SETTINGS),
+    (transit_key::DUE, RowKind::Exempt(Exception::Derived)),
+    (managed::INDEX, RowKind::Exempt(Exception::Derived)),
+    (WRAPPING_KEY, RowKind::Exempt(Exception::InternalKey)),
+];
 
 pub(super) fn after_hand_over(row: &str, storage: &mut Storage<'_>, _: Timestamp) {
     if row.starts_with(VERSIONS) {
@@ -35,10 +47,13 @@ fn restore_key(undo: &mut Undo<'_>) -> Result<UndoOutcome, EngineError> {
             key
         }
         (Some(latest), None) => {
-            copy_versions(&mut undo.latest, &mut undo.current, name, &latest)?;
+            store_versions(&mut undo.current, name, &load_versions(&mut undo.latest, name, &latest)?);
             restore_settings(undo, latest, &former)
         }
-        (None, current) => restore_replaced(undo, &former, current.is_some())?,
+        (None, current) => match restore_replaced(undo, &former, current.is_some())? {
+            Replacement::Merged(key) => key,
+            Replacement::Aside(outcome) => return Ok(outcome),
+        },
     };
     key.check()?;
     undo.require(Update, &format!("keys/{name}/config"));
@@ -62,11 +77,12 @@ fn find_successor(
     Ok(has_material(&version(later, name, number)?, &material).then_some(key))
 }
 
-fn copy_versions(from: &mut Storage<'_>, to: &mut Storage<'_>, name: &str, key: &TransitKey) -> Result<(), EngineError> {
-    for number in key.first()..=key.latest {
-        put_version(to, name, number, &version(from, name, number)?);
-    }
-    Ok(())
+fn load_versions(storage: &mut Storage<'_>, name: &str, key: &TransitKey) -> Result<KeyVersions, EngineError> {
+    (key.first()..=key.latest).map(|number| Ok((number, version(storage, name, number)?))).collect()
+}
+
+fn store_versions(storage: &mut Storage<'_>, name: &str, versions: &KeyVersions) {
+    versions.iter().for_each(|(number, version)| put_version(storage, name, *number, version));
 }
 
 fn restore_settings(undo: &mut Undo<'_>, latest: TransitKey, former: &TransitKey) -> TransitKey {
@@ -85,8 +101,15 @@ fn restore_settings(undo: &mut Undo<'_>, latest: TransitKey, former: &TransitKey
     }
 }
 
+/// The result for a key whose name another key has taken.
+enum Replacement {
+    Merged(TransitKey),
+    /// Both keys don't fit under one name.
+    Aside(UndoOutcome),
+}
+
 /// An encryption creates a deleted key again, after each deletion. The restored key decrypts the ciphertexts of all of them.
-fn restore_replaced(undo: &mut Undo<'_>, former: &TransitKey, exists: bool) -> Result<TransitKey, EngineError> {
+fn restore_replaced(undo: &mut Undo<'_>, former: &TransitKey, exists: bool) -> Result<Replacement, EngineError> {
     let name = undo.name;
     let mut deleted = std::mem::take(&mut undo.deleted).into_iter().peekable();
     let mut successor = None;
@@ -95,30 +118,49 @@ fn restore_replaced(undo: &mut Undo<'_>, former: &TransitKey, exists: bool) -> R
     {
         successor = find_successor(&mut undo.former, first, name, former)?;
     }
-    let mut key = if let Some(successor) = successor
+    let (mut key, mut versions) = if let Some(successor) = successor
         && let Some(mut first) = deleted.next()
     {
-        copy_versions(&mut first, &mut undo.current, name, &successor)?;
-        restore_settings(undo, successor, former)
+        let versions = load_versions(&mut first, name, &successor)?;
+        (restore_settings(undo, successor, former), versions)
     } else {
-        copy_versions(&mut undo.former, &mut undo.current, name, former)?;
-        former.clone()
+        (former.clone(), load_versions(&mut undo.former, name, former)?)
     };
 
     if exists {
-        if !add_siblings(&mut undo.latest, &mut undo.current, name, &mut key)? {
-            return Err(EngineError::invalid(NAME_TAKEN));
+        if !add_siblings(&mut undo.latest, name, &mut key, &mut versions)? {
+            return restore_aside(undo, &key, &versions).map(Replacement::Aside);
         }
         undo.note("it also decrypts the ciphertexts of the key that had replaced it");
     }
     let mut unmerged = 0;
     for mut state in deleted {
-        unmerged += usize::from(!add_siblings(&mut state, &mut undo.current, name, &mut key)?);
+        unmerged += usize::from(!add_siblings(&mut state, name, &mut key, &mut versions)?);
     }
     if unmerged > 0 {
-        undo.note(format!("of the later keys with this name, {unmerged} can't be merged into it, and stay deleted"));
+        undo.report.omit(format!("of the later keys with this name, {unmerged} can't be merged into it, and stay deleted"));
     }
-    Ok(key)
+    store_versions(&mut undo.current, name, &versions);
+    Ok(Replacement::Merged(key))
+}
+
+/// Restores `key` under another name, because clients use the key that has its name.
+fn restore_aside(undo: &mut Undo<'_>, key: &TransitKey, versions: &KeyVersions) -> Result<UndoOutcome, EngineError> {
+    let name = format!("{}-restored", undo.name);
+    if let Some(existing) = transit_key::load(&mut undo.current, &name)? {
+        let has_version = (existing.first()..=existing.latest).contains(&key.latest);
+        let newest = if has_version { Some(version(&mut undo.current, &name, key.latest)?) } else { None };
+        if !newest.zip(versions.get(&key.latest)).is_some_and(|(newest, ours)| has_material(&newest, &ours.material)) {
+            return Err(EngineError::Invalid(format!("other keys have this name and the name {name}, and can't hold the former key")));
+        }
+        return Ok(UndoOutcome::Kept(format!("a key that can't be merged has this name, and the former key is {name}")));
+    }
+    undo.require(Create, &format!("keys/{name}"));
+    undo.require(Update, &format!("keys/{}/config", undo.name));
+    store_versions(&mut undo.current, &name, versions);
+    transit_key::save(&mut undo.current, &name, None, key);
+    undo.report.omit(format!("as {name}, because a key that can't be merged has its name"));
+    Ok(UndoOutcome::Restored)
 }
 
 fn can_merge(ours: &TransitKey, theirs: &TransitKey) -> bool {
@@ -128,19 +170,20 @@ fn can_merge(ours: &TransitKey, theirs: &TransitKey) -> bool {
     has_siblings && properties(ours) == properties(theirs) && exports(ours) == exports(theirs)
 }
 
-/// Adds all versions of the key in `from` to `key`, or none. Reports whether it has.
-fn add_siblings(from: &mut Storage<'_>, to: &mut Storage<'_>, name: &str, key: &mut TransitKey) -> Result<bool, EngineError> {
+/// Adds all versions of the key in `from` to `key` and its `versions`, or none. Reports whether it has.
+fn add_siblings(from: &mut Storage<'_>, name: &str, key: &mut TransitKey, versions: &mut KeyVersions) -> Result<bool, EngineError> {
     let Some(other) = if_retained(transit_key::load(from, name))?.filter(|other| can_merge(key, other)) else { return Ok(false) };
-    let mut versions = Vec::new();
+    let mut merged = KeyVersions::new();
     for number in other.first()..=other.latest {
         let Some(theirs) = if_retained(from.get_json(&version_row(name, number)))? else { return Ok(false) };
-        let merged = if number <= key.latest { merge_versions(version(to, name, number)?, theirs) } else { Some(theirs) };
-        let Some(merged) = merged else { return Ok(false) };
-        versions.push((number, merged));
+        let version = match versions.get(&number) {
+            Some(ours) => merge_versions(ours.clone(), theirs),
+            None => Some(theirs),
+        };
+        let Some(version) = version else { return Ok(false) };
+        merged.insert(number, version);
     }
-    for (number, merged) in &versions {
-        put_version(to, name, *number, merged);
-    }
+    versions.extend(merged);
     key.latest = key.latest.max(other.latest);
     Ok(true)
 }

@@ -12,11 +12,22 @@ use coffer_types::NamespaceId;
 const FOREIGN_USER: &str = "a mount of another namespace names the same account, and may be locked out. \
     Give each its own, or run rotate-root once with a token of the root namespace, which compares their passwords";
 
-/// The account of a configuration whose credential a client has written. No other configuration has one that Coffer has generated.
+/// The account of a configuration, or of a static role.
 pub struct RootAccount {
     credential: Fingerprint,
+    origin: Origin,
     is_password: bool,
     servers: Vec<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    /// A client has written the credential, and may have written it to another configuration too.
+    Client,
+    /// Coffer has generated the credential, so no other configuration has it.
+    Rotation,
+    /// The role replaces any credential of the account, so only the name counts.
+    StaticRole,
 }
 
 /// Another configuration with the same account.
@@ -46,8 +57,9 @@ impl RootAccount {
     fn load(engine: &dyn RootCredential, path: &str, job: &RotationJob, storage: &mut Storage<'_>) -> Result<Option<Self>, BarrierError> {
         let fields = engine.fields();
         let config: Value = storage.get_json(path)?.unwrap_or_default();
-        let written = fields.in_row(&config).filter(|credential| !job.has_generated(credential));
-        Ok(written.map(|credential| Self { credential, is_password: fields.is_password, servers: engine.servers(&config) }))
+        let Some(credential) = fields.in_row(&config) else { return Ok(None) };
+        let origin = if job.has_generated(&credential) { Origin::Rotation } else { Origin::Client };
+        Ok(Some(Self { credential, origin, is_password: fields.is_password, servers: engine.servers(&config) }))
     }
 
     /// Returns the accounts of a mount, with the paths of their configurations.
@@ -70,12 +82,12 @@ impl RootAccount {
 
     /// Compares the secrets too: one server can have two accounts of one name, such as in two databases of MongoDB.
     pub fn is_same(&self, other: &Self) -> bool {
-        self.has_same_name(other) && self.credential.has_same_secret(&other.credential)
+        self.has_same_name(other) && (self.origin == Origin::StaticRole || self.credential.has_same_secret(&other.credential))
     }
 
     /// Compares no passwords, so that the result can't confirm a guess.
     pub fn may_be_same(&self, other: &Self) -> bool {
-        if other.is_password { self.has_same_name(other) } else { self.is_same(other) }
+        if other.is_password && other.origin == Origin::Client { self.has_same_name(other) } else { self.is_same(other) }
     }
 }
 
@@ -95,11 +107,35 @@ pub(super) fn check_exclusive(
     storage: &mut Storage<'_>,
 ) -> Result<(), EngineError> {
     let Some(directory) = &mount.accounts else { return Ok(()) };
-    let Some(account) = RootAccount::load(engine, path, job, storage)? else { return Ok(()) };
+    let Some(account) = RootAccount::load(engine, path, job, storage)?.filter(|account| account.origin == Origin::Client) else {
+        return Ok(());
+    };
     let reason = match directory.other_user(mount, path, &account, namespace)? {
         None => return Ok(()),
         Some(AccountUser::Visible(other)) => format!("{other} uses the same account, and would be locked out. Give each its own"),
         Some(AccountUser::Foreign) => FOREIGN_USER.to_owned(),
     };
     Err(EngineError::Invalid(format!("unable to rotate root credentials: {reason}")))
+}
+
+/// Checks that no other configuration logs in as `username` at the servers of the configuration at `path`.
+///
+/// # Errors
+/// If a static role of that account would lock a configuration out.
+pub fn check_static_account(
+    engine: &dyn RootCredential,
+    mount: &Mount,
+    path: &str,
+    username: &str,
+    storage: &mut Storage<'_>,
+) -> Result<(), EngineError> {
+    let Some(directory) = &mount.accounts else { return Ok(()) };
+    let servers = engine.servers(&storage.get_json(path)?.unwrap_or_default());
+    let account = RootAccount { credential: Fingerprint::of_account(username), origin: Origin::StaticRole, is_password: true, servers };
+    let user = match directory.other_user(mount, path, &account, &mount.namespace.id)? {
+        None => return Ok(()),
+        Some(AccountUser::Visible(other)) => other,
+        Some(AccountUser::Foreign) => "a mount of another namespace".to_owned(),
+    };
+    Err(EngineError::Invalid(format!("{user} logs in as {username:?}, and would be locked out: give the static role another account")))
 }

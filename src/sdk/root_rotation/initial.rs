@@ -18,6 +18,8 @@ pub struct CredentialFields {
     key_file: Option<&'static str>,
     /// An administrator can set an earlier password again, but a cloud never issues the same key.
     pub(super) is_password: bool,
+    /// Further fields of the stored configuration that a rotation writes.
+    rotation_state: &'static [&'static str],
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -27,6 +29,11 @@ pub(super) struct Fingerprint {
 }
 
 impl Fingerprint {
+    /// Returns the fingerprint of an account whose secret is unknown.
+    pub(super) fn of_account(account: &str) -> Self {
+        Self { account: account.to_owned(), secret_hash: String::new() }
+    }
+
     /// Directories and some databases ignore the case of names.
     pub(super) fn has_same_account(&self, other: &Self) -> bool {
         self.account.eq_ignore_ascii_case(&other.account)
@@ -39,23 +46,41 @@ impl Fingerprint {
 
 impl CredentialFields {
     /// An access key of AWS.
-    pub const AWS: Self = Self { is_password: false, ..Self::new("access_key", "secret_key") };
+    pub const AWS: Self = Self { is_password: false, ..Self::new("access_key", "secret_key") }.rotation_state(&["retired"]);
     /// A secret of an application in Microsoft Entra.
-    pub const AZURE: Self = Self { is_password: false, ..Self::new("client_id", "client_secret") };
+    pub const AZURE: Self =
+        Self { is_password: false, ..Self::new("client_id", "client_secret") }.rotation_state(&["key_id", "expires_ms", "next"]);
     /// A key file of Google Cloud.
-    pub const GOOGLE: Self = Self { key_file: Some("credentials"), is_password: false, ..Self::new("client_email", "private_key_id") };
+    pub const GOOGLE: Self =
+        Self { key_file: Some("credentials"), is_password: false, ..Self::new("client_email", "private_key_id") }.rotation_state(&["next"]);
     /// An account in a directory.
-    pub const LDAP: Self = Self::new("binddn", "bindpass");
+    pub const LDAP: Self = Self::new("binddn", "bindpass").rotation_state(&["next_bindpass", "next_bindpasses", "rotated"]);
 
     /// An account and its password, with the same names in a request and in the configuration.
     pub const fn new(account: &'static str, secret: &'static str) -> Self {
-        Self { account, secret, stored_at: "", key_file: None, is_password: true }
+        Self { account, secret, stored_at: "", key_file: None, is_password: true, rotation_state: &[] }
     }
 
     /// Stored in the object at a JSON pointer.
     #[must_use]
     pub const fn stored_at(self, pointer: &'static str) -> Self {
         Self { stored_at: pointer, ..self }
+    }
+
+    /// With further fields of the stored configuration that a rotation writes.
+    #[must_use]
+    pub const fn rotation_state(self, fields: &'static [&'static str]) -> Self {
+        Self { rotation_state: fields, ..self }
+    }
+
+    /// Copies the credential and the state of its rotation from one stored configuration to another.
+    pub(super) fn copy(&self, from: &Value, to: &mut Value) {
+        copy_fields(self.rotation_state, from, to);
+        if self.key_file.is_some() {
+            copy_fields(&Vec::from_iter(self.stored_at.split('/').skip(1).take(1)), from, to);
+        } else if let Some((from, to)) = from.pointer(self.stored_at).zip(to.pointer_mut(self.stored_at)) {
+            copy_fields(&[self.account, self.secret], from, to);
+        }
     }
 
     fn fingerprint(&self, fields: &FieldData) -> Option<Fingerprint> {
@@ -89,6 +114,16 @@ impl CredentialFields {
         others.0.retain(|name, _| ![self.account, self.key_file.unwrap_or(self.secret)].contains(&name.as_str()));
         let is_reset = self.is_password && others.0.is_empty();
         (is_initial && initial != current && !is_reset).then_some(others)
+    }
+}
+
+fn copy_fields(names: &[&str], from: &Value, to: &mut Value) {
+    let Some(to) = to.as_object_mut() else { return };
+    for &name in names {
+        match from.get(name) {
+            Some(value) => to.insert(name.to_owned(), value.clone()),
+            None => to.remove(name),
+        };
     }
 }
 

@@ -12,14 +12,14 @@ use crate::toolkit::Schedule;
 use crate::{AlarmClock, BarrierError, Engine, EngineError, ExternalTask, FieldData, Mount, Page, Storage};
 use coffer_types::{Timestamp, Ttl, object};
 
-const JOBS: &str = "root-rotation/job/";
-const QUEUE: &str = "root-rotation/due/";
+pub(super) const JOBS: &str = "root-rotation/job/";
+pub(super) const QUEUE: &str = "root-rotation/due/";
 /// Delay in seconds before the first retry. Doubles after each failure, up to [`RETRY_DELAY_MAX`].
 const RETRY_DELAY: u64 = 10;
 const RETRY_DELAY_MAX: u64 = 600;
 
 /// Times are in seconds since the epoch.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct RotationJob {
     schedule: Schedule,
@@ -101,6 +101,18 @@ impl RotationJob {
         }
         (self.due, self.task, self.failures) = (self.scheduled, None, 0);
         Ok(())
+    }
+
+    /// Takes the schedule of `former`, and reports whether that has changed it. A restored schedule begins at `now`.
+    pub(super) fn restore_schedule(&mut self, former: &Self, now: u64) -> bool {
+        let has_changed = self.schedule != former.schedule || self.is_disabled != former.is_disabled;
+        if has_changed {
+            self.schedule = former.schedule.clone();
+            self.is_disabled = former.is_disabled;
+            self.scheduled = self.schedule.due(now, now);
+            self.due = self.scheduled;
+        }
+        has_changed
     }
 
     fn schedule_next(&mut self, now: u64, interval_min: Ttl) {

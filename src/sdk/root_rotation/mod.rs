@@ -10,14 +10,17 @@ mod inventory;
 mod job;
 #[cfg(test)]
 mod tests;
+mod undo;
 
 use async_trait::async_trait;
 use serde_json::Value;
 
-pub use account::{AccountDirectory, AccountUser, RootAccount, ldap_servers};
+pub use account::{AccountDirectory, AccountUser, RootAccount, check_static_account, ldap_servers};
 pub use initial::CredentialFields;
 pub use inventory::{StoredCredential, stored_credentials};
 pub use job::{Progress, advance, api_path, due_paths, failing_paths, record_failure};
+pub use undo::CONFIG;
+pub(crate) use undo::ROWS;
 
 use crate::FieldType::{Duration, Flag, Text};
 use crate::{BarrierError, Body, Call, Engine, EngineError, Field, Fields, HandlerFuture, Mount, Operation, Reply, Request, Storage};
@@ -28,6 +31,8 @@ use job::RotationJob;
 pub const CLOUD_INTERVAL_MIN: Ttl = Ttl(180);
 
 const KEPT_ROTATED: &str = "A rotation has replaced the credential in this request, so the rotated one is kept. To reset a password, write it without other fields.";
+const DELETED_ROTATED: &str =
+    "This configuration had the only copy of its rotated credential. Undo the deletion if the cluster has a history, or reset the account.";
 
 /// Fields of the endpoint at [`RootCredential::config_pattern`].
 pub const FIELDS: &[Field] = &[
@@ -121,13 +126,17 @@ pub(crate) async fn handle_config(
     if matches!(call.operation, Operation::Create | Operation::Update) {
         return write_config(credential, handler, call, path, storage).await;
     }
+    if call.operation == Operation::Delete {
+        let stored = credential.fields().stored(storage, path)?;
+        let reply = handler.run(call, storage).await?;
+        let is_only_copy = RotationJob::take(storage, path)?.zip(stored).is_some_and(|(job, stored)| job.has_generated(&stored));
+        return Ok(if is_only_copy { reply.warn(DELETED_ROTATED) } else { reply });
+    }
     let mut reply = handler.run(call, storage).await?;
-    match (call.operation, &mut reply.body) {
-        (Operation::Read, Body::Data(data)) if storage.exists(path)? => {
-            data.extend(RotationJob::load(storage, path)?.unwrap_or_default().to_response_data());
-        }
-        (Operation::Delete, _) => drop(RotationJob::take(storage, path)?),
-        _ => {}
+    if let (Operation::Read, Body::Data(data)) = (call.operation, &mut reply.body)
+        && storage.exists(path)?
+    {
+        data.extend(RotationJob::load(storage, path)?.unwrap_or_default().to_response_data());
     }
     Ok(reply)
 }

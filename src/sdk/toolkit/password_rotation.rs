@@ -6,6 +6,7 @@
 use serde::Serialize;
 
 use super::{StoredObject, rotation_queue};
+use crate::undo::{Undo, UndoOutcome};
 use crate::{Call, EngineError, ExternalTask, Mount, PeriodicContext, Reply, Storage};
 use coffer_types::{Timestamp, fields_of};
 
@@ -39,6 +40,40 @@ pub trait PasswordRotation: StoredObject + Clone {
     fn due(&self) -> u64;
     /// Sets the time of the next rotation.
     fn set_due(&mut self, due: u64);
+    /// Reports whether both roles manage the same account.
+    fn has_same_account(&self, other: &Self) -> bool;
+    /// Returns the role with the settings of `former`, and with its own passwords.
+    #[must_use]
+    fn with_settings_of(self, former: &Self, now: Timestamp) -> Self;
+    /// Takes the account of a deleted role back.
+    ///
+    /// # Errors
+    /// If another object manages the account.
+    fn reclaim_account(&mut self, _name: &str, _storage: &mut Storage<'_>) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    /// Restores the settings of a role. The role keeps the newest password of its account.
+    ///
+    /// # Errors
+    /// If the former role is no longer retained.
+    fn undo(undo: &mut Undo<'_>) -> Result<UndoOutcome, EngineError> {
+        let name = undo.name;
+        let (former, current) = match undo.load::<Self>()? {
+            (None, None) => return Ok(UndoOutcome::Unchanged),
+            (Some(former), current) if current.as_ref().is_none_or(|current| current.has_same_account(&former)) => (former, current),
+            _ => return Ok(UndoOutcome::Kept("it has the only copy of its account's credential, so an undo doesn't remove it".to_owned())),
+        };
+        let newest = undo.find_last(undo.row, |storage| Ok(Self::load(storage, name)?.filter(|role| role.has_same_account(&former))))?;
+        let mut role = newest.unwrap_or_else(|| former.clone()).with_settings_of(&former, undo.call.now);
+        match &current {
+            Some(current) if fields_of(current) == fields_of(&role) => return Ok(UndoOutcome::Unchanged),
+            Some(_) => {}
+            None => role.reclaim_account(name, &mut undo.current)?,
+        }
+        role.store(&mut undo.current, name, current.as_ref());
+        Ok(UndoOutcome::Restored)
+    }
 
     /// Stores the role and its position in the rotation queue. `existing`: the stored role.
     fn store(&self, storage: &mut Storage<'_>, name: &str, existing: Option<&Self>) {

@@ -22,7 +22,7 @@ fn history_follows_a_paths_filter() {
         node.put_ok(&format!("sys/mounts/{mount}"), root, &json!({"type": "kv"}));
         node.put_ok(&format!("{mount}/name-in-{mount}"), root, &json!({"v": "former"}));
     }
-    node.put_ok(&format!("{API}/primary/paths-filter/edge"), root, &json!({"mode": "deny", "paths": "hidden/"}));
+    node.put_ok(&format!("{API}/primary/paths-filter/edge"), root, &json!({"mode": "deny", "paths": "hidden/,moved/"}));
     let edge = Cluster::start(folder.path(), "edge", 1);
     let token = activate(node, root, &edge, "edge");
     let from = mark();
@@ -39,12 +39,15 @@ fn history_follows_a_paths_filter() {
     let commands = format!(
         "coffer undo -from={from} -mount-paths=hiden=visible     # → -mount-paths names hiden
          coffer undo -from={from} -include-credentials=open/typo # → -include-credentials names open/typo
+         coffer undo -from={from} -mount-paths=hidden=visible    # → add that path to the filter first
          coffer read open/name-in-open                           # → No value found
-         coffer undo -from={from} -mount-paths=hidden/=visible -include-credentials=open/name-in-open
-         coffer undo -from={from} -mount-paths=hidden/=visible"
+         coffer undo -from={from} -mount-paths=hidden/=moved -include-credentials=open/name-in-open
+         coffer undo -from={from} -mount-paths=hidden/=moved
+         coffer read moved/name-in-hidden                        # → former"
     );
     run_commands(folder.path(), &primary, &commands);
-    wait_until("the restored mount is replicated", TIMEOUT, || status("visible/name-in-hidden") == Some(200));
+    wait_until("the undo is replicated", TIMEOUT, || status("open/name-in-open") == Some(200));
+    assert_eq!(status("moved/name-in-hidden"), Some(404));
 }
 
 #[test]
@@ -88,6 +91,24 @@ fn a_deletion_names_the_end_of_its_retention() {
     run_commands(folder.path(), &secondary, commands);
 }
 
+#[test]
+fn an_undo_names_what_is_left_and_its_writes_are_readable_in_the_audit_log() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(folder.path(), "first", 1);
+    cluster.active().put_ok(CONFIG, &cluster.root, &json!({"retention": "72h"}));
+    cluster.active().put_ok("sys/policies/acl/ci", &cluster.root, &policy("former"));
+    let from = mark();
+    let commands = format!(
+        r#"coffer policy delete ci
+           coffer audit enable file file_path="$PWD/audit.log"
+           coffer undo -from={from} -dry-run                            # → for the reasons above: sys/audit/file.
+           (coffer undo -from={from} || echo "exit code $?")            # → exit code 2
+           cat audit.log                                                # → "path":"sys/policies/acl/ci"
+           coffer undo -from={from} -path=sys/policies"#
+    );
+    run_commands(folder.path(), &cluster, &commands);
+}
+
 /// A caching proxy would otherwise keep serving the damaged value.
 #[test]
 fn an_undo_sends_the_events_of_its_secrets() {
@@ -109,4 +130,26 @@ fn an_undo_sends_the_events_of_its_secrets() {
         let event: Value = serde_json::from_str(&lines.next().unwrap().unwrap()).unwrap();
         assert_eq!([&event["data"]["event_type"], &event["data"]["event"]["metadata"]["data_path"]], expected);
     }
+}
+
+#[test]
+fn the_commands_name_a_missing_mount_and_a_missing_approval() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(folder.path(), "first", 1);
+    let (node, root) = (cluster.active(), &cluster.root);
+    node.put_ok(CONFIG, root, &json!({"retention": "72h"}));
+    let rules = r#"path "sys/history/*" {
+        capabilities = ["update"]
+        control_group = { factor "f" { identity { group_names = ["g"] approvals = 1 } } }
+    }"#;
+    node.put_ok("sys/policies/acl/controlled", root, &json!({ "policy": rules }));
+    let from = mark();
+    let commands = format!(
+        "coffer kv get -at={from} gone/a                        # → disabled or moved
+         coffer auth enable userpass
+         coffer write auth/userpass/users/u password=p policies=controlled
+         TOKEN=$(coffer write -field=token auth/userpass/login/u password=p)
+         VAULT_TOKEN=$TOKEN coffer undo -from={from}            # → the request has not run"
+    );
+    run_commands(folder.path(), &cluster, &commands);
 }

@@ -98,11 +98,16 @@ fn list(run: &mut Invocation) -> Outcome {
     Ok(0)
 }
 
+/// Returns the path of a change or an object, by name if it has one.
+fn path_of(object: &Value) -> &str {
+    object["name_path"].as_str().unwrap_or_else(|| text(object, "path"))
+}
+
 fn row(change: &Value) -> Vec<String> {
     let time = Timestamp::parse_rfc3339(text(change, "time")).map(time_flags::local).unwrap_or_default();
     let caller = Some(text(change, "display_name")).filter(|name| !name.is_empty()).unwrap_or("(server)");
     let operation = [text(change, "operation"), if change["undo"] == true { " (undo)" } else { "" }].concat();
-    vec![time, caller.to_owned(), text(change, "accessor").to_owned(), operation, text(change, "path").to_owned()]
+    vec![time, caller.to_owned(), text(change, "accessor").to_owned(), operation, path_of(change).to_owned()]
 }
 
 fn purge(run: &mut Invocation) -> Outcome {

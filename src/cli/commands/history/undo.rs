@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 
-use super::{ACCESSOR, ENTITY, FROM, PATH, SCOPES, TO, for_each_page, selection};
+use super::{ACCESSOR, ENTITY, FROM, PATH, SCOPES, TO, for_each_page, path_of, selection};
 use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::call_error::CallError;
@@ -14,8 +14,8 @@ use crate::failure::{Failure, Outcome};
 use crate::fields::{items, number, text, texts};
 use crate::invocation::Invocation;
 
-const NOT_COVERED: &str =
-    "Configurations of engines, static roles, TOTP keys and plugins have no history: see the audit log for their changes.";
+/// Most paths in the last line.
+const NAMED_MAX: usize = 10;
 
 pub const COMMANDS: &[Command] = &[Command {
     name: "undo",
@@ -34,10 +34,8 @@ pub const COMMANDS: &[Command] = &[Command {
         PATH,
         Flag::switch("dry-run", "Print the result without changing anything."),
         Flag::switch("force", "Replace later changes of other callers too."),
-        Flag::list(
-            "include-credentials",
-            "Path whose former password, role ID, second factor or min_decryption_version returns too. Repeatable.",
-        ),
+        Flag::switch("include-undos", "Take back the writes of earlier undos too."),
+        Flag::list("include-credentials", "Path whose former password, key, role ID or min_decryption_version returns too. Repeatable."),
         Flag::pairs("mount-paths", "FORMER=NEW: restore a disabled mount at another path. Repeatable."),
         Flag::switch("local", "Undo only the changes in this site's local mounts."),
     ],
@@ -67,6 +65,13 @@ impl Report {
         self.objects.iter().filter(|object| object["action"] == action).count()
     }
 
+    /// Returns the paths of which a selected change stays. Release 0.2.0 reports only actions.
+    fn remaining_paths(&self) -> Vec<&str> {
+        let is_complete =
+            |object: &Value| object["complete"].as_bool().unwrap_or_else(|| !matches!(text(object, "action"), "kept" | "failed"));
+        self.objects.iter().filter(|object| !is_complete(object)).map(path_of).collect()
+    }
+
     fn summary(&self) -> String {
         let counts = ["restored", "deleted", "dependent", "kept", "failed"].map(|action| (self.count(action), action));
         let mut parts: Vec<String> =
@@ -82,7 +87,7 @@ impl Report {
 
 fn line(object: &Value) -> String {
     let notes = texts(object, "notes").collect::<Vec<_>>().join("; ");
-    format!("{:<10}{}{}{notes}", text(object, "action"), text(object, "path"), if notes.is_empty() { "" } else { ": " })
+    format!("{:<10}{}{}{notes}", text(object, "action"), path_of(object), if notes.is_empty() { "" } else { ": " })
 }
 
 fn undo(run: &mut Invocation) -> Outcome {
@@ -99,6 +104,8 @@ fn undo(run: &mut Invocation) -> Outcome {
         "include_credentials": run.parsed.list("include-credentials"),
         "mount_paths": mount_paths,
     })));
+    // Release 0.2.0 rejects this field.
+    fields.extend(run.is("include-undos").then(|| ("include_undos".to_owned(), true.into())));
     check_named_paths(run, &client, fields.clone())?;
     let mut report = Report::default();
     let undone = undo_pages(&client, run.is("local"), &mut fields, |page| {
@@ -107,14 +114,21 @@ fn undo(run: &mut Invocation) -> Outcome {
     });
     undone.map_err(|error| error.during(&describe_interruption(&report, &fields)))?;
     report.gaps.iter().for_each(|gap| run.warn(gap));
+    let remaining = report.remaining_paths();
+    let is_complete = remaining.is_empty() && report.hidden == 0 && report.gaps.is_empty();
     if run.is_structured() {
+        let Report { objects, unchanged, hidden, gaps, .. } = &report;
         run.print_structured(
-            &json!({ "objects": report.objects, "unchanged": report.unchanged, "hidden": report.hidden, "gaps": report.gaps }),
+            &json!({ "complete": is_complete, "objects": objects, "unchanged": unchanged, "hidden": hidden, "gaps": gaps }),
         );
     }
     run.print_message(&format!("{}: {}.", if run.is("dry-run") { "Dry run" } else { "Done" }, report.summary()));
-    run.warn(NOT_COVERED);
-    Ok(if report.count("failed") > 0 || report.hidden > 0 { 2 } else { 0 })
+    if !remaining.is_empty() {
+        let (named, others) = remaining.split_at(remaining.len().min(NAMED_MAX));
+        let more = if others.is_empty() { String::new() } else { format!(", and {} more", others.len()) };
+        run.warn(&format!("Not undone completely, for the reasons above: {}{more}.", named.join(", ")));
+    }
+    Ok(if is_complete { 0 } else { 2 })
 }
 
 fn undo_pages(client: &Client, is_local: bool, fields: &mut Map<String, Value>, mut visit: impl FnMut(&Value)) -> Result<(), CallError> {

@@ -72,6 +72,13 @@ pub fn find_mount(client: &Client, path: &str) -> Result<(String, bool), Failure
     let response = match client.envelope(&call) {
         // Old servers don't have this endpoint.
         Err(error) if error.status() == Some(404) => return Ok((String::new(), false)),
+        // The server doesn't tell a missing mount from a forbidden one.
+        Err(error) if error.status() == Some(403) && client.has_read_time() => {
+            return Err(error.during(&format!(
+                "No mount that you may use has the path {path} today, which -at needs. If it was disabled or moved, coffer history \
+                 shows that, and coffer undo restores a disabled one"
+            )));
+        }
         other => other.map_err(Failure::from)?,
     };
     let members = members_of(&response.unwrap_or_default());

@@ -126,6 +126,21 @@ impl NamedKey {
         self.rotate(entropy, self.verification_ttl, now)
     }
 
+    /// Takes the settings of `former`, and keeps the key pairs unless they are of another algorithm.
+    ///
+    /// # Errors
+    /// If no key pair can be generated.
+    pub(crate) fn restore_settings(&mut self, former: &Self, entropy: &dyn Entropy, now: Timestamp) -> Result<(), EngineError> {
+        if self.algorithm != former.algorithm {
+            self.change_algorithm(former.algorithm, entropy, now)?;
+        }
+        self.rotates_ms = self.rotates_ms.min(now.plus(Ttl(former.rotation_period)).0);
+        self.rotation_period = former.rotation_period;
+        self.verification_ttl = former.verification_ttl;
+        self.allowed_client_ids.clone_from(&former.allowed_client_ids);
+        Ok(())
+    }
+
     /// Rotates to the next key pair at the request of a client. The previous public key stays published for `verification` seconds.
     ///
     /// # Errors

@@ -18,8 +18,8 @@ use std::sync::Arc;
 
 use arc_swap::Guard;
 use parking_lot::Mutex;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 pub use service::LeaseCountService;
 pub use table::{OpenRateLimit, QuotaRules};
@@ -141,6 +141,29 @@ pub fn restore(former: &mut Txn, txn: &mut Txn, new_path: &dyn Fn(&str) -> Optio
         restore_rules::<LeaseCount>(former, txn, &keys::lease_count_quotas(), |rule| &mut rule.place, new_path)?;
     }
     Ok(())
+}
+
+/// The row of a quota of either type.
+#[derive(PartialEq, Serialize, Deserialize)]
+pub(crate) struct StoredQuota {
+    #[serde(default)]
+    pub place: QuotaTarget,
+    #[serde(flatten)]
+    limits: serde_json::Map<String, serde_json::Value>,
+}
+
+/// Writes `quota` to `row`, or returns the name of another quota of its type with the same target.
+pub(crate) fn put_unless_taken(txn: &mut Txn, row: &RowKey, quota: &StoredQuota) -> Result<Option<String>, BarrierError> {
+    txn.revision(&keys::quota_epoch())?;
+    txn.put(keys::quota_epoch(), Vec::new().into());
+    let folder = if keys::rate_limits().contains(row) { keys::rate_limits() } else { keys::lease_count_quotas() };
+    for other in txn.stored_paths(&folder, None, usize::MAX)?.into_iter().map(RowKey::shared).filter(|other| other != row) {
+        if txn.peek_json::<StoredQuota>(&other)?.is_some_and(|other| other.place == quota.place) {
+            return Ok(Some(other.path[folder.path.len()..].to_owned()));
+        }
+    }
+    txn.put_json(row.clone(), quota);
+    Ok(None)
 }
 
 fn restore_rules<R: Serialize + DeserializeOwned>(

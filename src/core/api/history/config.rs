@@ -52,6 +52,6 @@ pub(super) async fn write(api: &HistoryApi, call: &Call<'_>, txn: &mut Txn) -> R
         let retention = Ttl(config.retention_secs);
         reply = reply.warn(format!("Overwritten and deleted data now remains for {retention}, unless it is destroyed or purged."));
     }
-    api.history.configure(txn, config)?;
+    api.history.configure(txn, config).await?;
     Ok(reply)
 }

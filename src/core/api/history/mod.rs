@@ -12,9 +12,12 @@ use serde_json::json;
 use super::mounts::{check_path, is_reserved};
 use crate::access::policy::PolicyStore;
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
+use crate::base::history_keys::Stamp;
 use crate::base::{NodeContext, SystemApi, SystemEndpoint};
 use crate::history::{self, Catalog, History, Position, SCOPES, Selection, UndoCursor, UndoOptions, UndoRun};
+use crate::jobs::{Job, JobStore};
 use crate::mounts::MountPath;
+use crate::replication::Replication;
 use coffer_barrier::Txn;
 use coffer_sdk::FieldType::{Flag, Integer, List, Map, Text};
 use coffer_sdk::Operation::{Read, Update};
@@ -42,11 +45,8 @@ const UNDO: Fields = Fields::Typed(&[
     &[
         Field::new("dry_run", Flag, "Whether to only report the result.").with_default("false"),
         Field::new("force", Flag, "Whether to replace later changes of other callers too.").with_default("false"),
-        Field::new(
-            "include_credentials",
-            List,
-            "Paths whose former password, role ID, second factor or min_decryption_version returns too.",
-        ),
+        Field::new("include_undos", Flag, "Whether to take back the writes of earlier undos too.").with_default("false"),
+        Field::new("include_credentials", List, "Paths whose former password, key, role ID or min_decryption_version returns too."),
         Field::new("mount_paths", Map, "New paths of disabled mounts, by their former ones."),
     ],
 ]);
@@ -93,7 +93,9 @@ static ENDPOINTS: &[Endpoint] = &[
 pub(crate) struct HistoryApi {
     pub context: Arc<NodeContext>,
     pub history: Arc<History>,
+    pub jobs: Arc<JobStore>,
     pub policies: Arc<PolicyStore>,
+    pub replication: Arc<Replication>,
 }
 
 impl SystemApi for HistoryApi {
@@ -108,12 +110,44 @@ impl HistoryApi {
     }
 
     /// Describes the parts of the selected time that the history lacks.
-    fn gaps(&self, catalog: &mut Catalog<'_>, scopes: &[Scope], selection: &Selection) -> Result<Vec<String>, EngineError> {
+    fn gaps(
+        &self,
+        call: &Call<'_>,
+        catalog: &mut Catalog<'_>,
+        scopes: &[Scope],
+        selection: &Selection,
+    ) -> Result<Vec<String>, EngineError> {
+        let scope = scopes[0];
         let mut starts = catalog.shortened(scopes)?;
-        let subject = if scopes[0] == Scope::Shared { "this cluster" } else { "this site's local mounts" };
-        starts.push((subject.to_owned(), self.history.start(&catalog.reader, scopes[0])?.time()));
+        starts.retain(|(path, _)| path.ends_with("sys/") || selection.overlaps(&complete(call, path)));
+        let mut gaps = Vec::new();
+        if scope == Scope::Shared || catalog.has_local_mounts()? {
+            let subject = if scope == Scope::Shared { "this cluster" } else { "this site's local mounts" };
+            let start = self.history.start(&catalog.reader, scope)?;
+            starts.push((subject.to_owned(), start.time()));
+            match catalog.reader.full_start(scope)? {
+                None => gaps.push(format!("The history of {subject} lacks configurations until all nodes have been upgraded from 0.2.0.")),
+                Some(full) if full > start => starts.push((format!("configurations in {subject}"), full.time())),
+                Some(_) => {}
+            }
+        }
         starts.retain(|(_, start)| *start > selection.from);
-        Ok(starts.iter().map(|(subject, start)| format!("The history of {subject} begins at {}.", start.rfc3339())).collect())
+        gaps.extend(starts.iter().map(|(subject, start)| format!("The history of {subject} begins at {}.", start.rfc3339())));
+        Ok(gaps)
+    }
+
+    /// Describes the selected jobs that still run: their changes are not in the history yet.
+    fn running_jobs(&self, call: &Call<'_>, catalog: &Catalog<'_>, txn: &Txn, selection: &Selection) -> Result<Vec<String>, EngineError> {
+        let namespace = &call.mount.namespace;
+        let mut descriptions = Vec::new();
+        for Job { spec, started_ms, .. } in self.jobs.requested(&mut txn.fork())? {
+            let is_selected = selection.matches(Stamp::at(Timestamp(started_ms)), &spec.author()) && selection.overlaps(&spec.path);
+            if is_selected && catalog.reaches(&spec.path) {
+                let (kind, path, id) = (spec.kind.name(), namespace.relative(&spec.path), spec.kind.job_id());
+                descriptions.push(format!("The job {kind} of {path} still runs. To stop it: coffer jobs -cancel {id}"));
+            }
+        }
+        Ok(descriptions)
     }
 }
 
@@ -135,8 +169,9 @@ fn criterion(call: &Call<'_>, field: &str) -> Result<Option<String>, EngineError
 }
 
 fn time(call: &Call<'_>, field: &str) -> Result<Option<Timestamp>, EngineError> {
-    let time = criterion(call, field)?.map(|text| point_in_time::parse_utc(&text, call.now));
-    time.transpose().map_err(|error| EngineError::Invalid(format!("{field}: {error}")))
+    let Some(text) = criterion(call, field)? else { return Ok(None) };
+    let time = point_in_time::parse_utc(&text, call.now).map_err(|error| EngineError::Invalid(format!("{field}: {error}")))?;
+    Ok(Some(if field == "to" { point_in_time::end_of(&text, time) } else { time }))
 }
 
 fn selection(api: &HistoryApi, call: &Call<'_>, default_from: Timestamp) -> Result<Selection, EngineError> {
@@ -168,11 +203,13 @@ fn list(api: &HistoryApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, Engin
         Some(_) => return Err(EngineError::Invalid(format!("limit must be between 1 and {PAGE_NAMES_MAX}"))),
     };
     let (changes, next) = history::list_changes(&mut catalog, &selection, cursor(call, Position::parse)?, limit)?;
+    let mut gaps = api.gaps(call, &mut catalog, &SCOPES, &selection)?;
+    gaps.extend(api.running_jobs(call, &catalog, txn, &selection)?);
     Ok(Reply::json(json!({
         "from": selection.from.rfc3339(),
         "to": selection.to.rfc3339(),
         "changes": changes,
-        "gaps": api.gaps(&mut catalog, &SCOPES, &selection)?,
+        "gaps": gaps,
         "next": next.map(|next| next.to_string()),
     })))
 }
@@ -184,12 +221,14 @@ fn undo(api: &HistoryApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, Engin
     let options = UndoOptions {
         is_dry_run: call.data().flag("dry_run")?.unwrap_or(false),
         is_forced: call.data().flag("force")?.unwrap_or(false),
+        includes_undos: call.data().flag("include_undos")?.unwrap_or(false),
         include_credentials: call.data().texts("include_credentials")?.iter().flatten().map(|path| complete(call, path)).collect(),
         mount_paths: mount_paths(api, call)?,
     };
     let mut catalog = api.catalog(call, txn)?;
     api.history.check_time(&catalog.reader, Scope::Shared, selection.from)?;
-    let gaps = api.gaps(&mut catalog, &[scope], &selection)?;
+    let mut gaps = api.gaps(call, &mut catalog, &[scope], &selection)?;
+    gaps.extend(api.running_jobs(call, &catalog, txn, &selection)?);
     let page = UndoRun::new(catalog, &selection, &options).run_page(txn, scope, cursor(call, UndoCursor::parse)?)?;
     Ok(Reply::json(json!({
         "from": selection.from.rfc3339(),
@@ -214,6 +253,14 @@ fn mount_paths(api: &HistoryApi, call: &Call<'_>) -> Result<BTreeMap<String, Str
         let is_valid = !target.path.is_empty() && ApiPath::parse(&new).is_ok_and(|parsed| parsed.as_str() == new);
         if !is_valid || source.class != target.class || target.class == MountClass::Secret && is_reserved(target.path) {
             return Err(EngineError::Invalid(format!("mount_paths: {:?} cannot return at {:?}", source.full(), target.full())));
+        }
+        for (site, filter) in api.replication.filters.filters()? {
+            if scope_of(call) == Scope::Shared && filter.selects_mount(&new) && !filter.selects_mount(&former) {
+                let (source, target) = (source.full(), target.full());
+                return Err(EngineError::Invalid(format!(
+                    "mount_paths: the paths filter of {site:?} excludes {source:?}, but not {target:?}: add that path to the filter first"
+                )));
+            }
         }
         paths.insert(former, new);
     }

@@ -1,5 +1,7 @@
 //! Undo of entities, aliases and groups. They return with their ids.
 
+use std::collections::BTreeSet;
+
 use super::CoreUndo;
 use crate::access::identity::groups::{delete_group, set_member_groups};
 use crate::access::identity::members::{groups_of, members, set_member, set_members};
@@ -7,7 +9,9 @@ use crate::access::identity::rows::{
     AliasPlace, AliasRow, EntityRow, GroupRow, aliases_of, delete_alias, delete_entity, delete_indexed_alias, put_alias, put_entity,
     put_group,
 };
-use crate::base::identity_keys as keys;
+use crate::base::{identity_keys as keys, keys as base_keys};
+use crate::history::reader::Retention;
+use crate::mounts::{MountTombstone, all_paths};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::undo::{UndoOutcome, if_retained};
 use coffer_sdk::{EngineError, Operation};
@@ -85,7 +89,7 @@ fn restore_dependents(undo: &mut CoreUndo<'_>, entity: &EntityRow) -> Result<(),
             alias == find_alias(undo.initial, Scope::Shared, &id)? && !undo.current.exists(&keys::alias_id(Scope::Shared, &id))?;
         let Some(alias) = alias.filter(|_| is_unchanged) else { continue };
         if let UndoOutcome::Blocked(reason) = write_alias(undo, Scope::Shared, alias, None)? {
-            undo.note(format!("alias {id}: {reason}"));
+            undo.report.omit(format!("alias {id}: {reason}"));
         }
     }
     for group in groups_of(undo.latest, &entity.id)? {
@@ -96,7 +100,7 @@ fn restore_dependents(undo: &mut CoreUndo<'_>, entity: &EntityRow) -> Result<(),
     for method in undo.latest.children(&keys::mfa_keys(&entity.id), None, usize::MAX)? {
         let row = keys::mfa_key(&entity.id, &method);
         if !undo.includes_credentials {
-            undo.note("its second factor returns only if include_credentials names this path");
+            undo.report.omit("its second factor returns only if include_credentials names this path");
         } else if let Some(key) = if_retained(undo.latest.get(&row))? {
             undo.require_update("identity/mfa/method/totp/admin-generate");
             undo.current.put(row, key);
@@ -136,11 +140,21 @@ fn remove_alias(undo: &mut CoreUndo<'_>, alias: &AliasRow) -> Result<UndoOutcome
     Ok(UndoOutcome::Deleted)
 }
 
+/// Reports whether a disabled auth method can still return. Its aliases return before it, so that no login lacks its groups.
+fn is_retained(undo: &mut CoreUndo<'_>, scope: Scope, accessor: &str) -> Result<bool, BarrierError> {
+    for tombstone in all_paths(undo.current, &base_keys::mount_tombstones(scope))? {
+        if undo.current.peek_json::<MountTombstone>(&tombstone)?.is_some_and(|disabled| disabled.row.accessor == accessor) {
+            return Ok(undo.current.exists(&tombstone)? && undo.reader.retention(&tombstone)? == Some(Retention::Data));
+        }
+    }
+    Ok(false)
+}
+
 fn write_alias(undo: &mut CoreUndo<'_>, scope: Scope, mut alias: AliasRow, current: Option<&AliasRow>) -> Result<UndoOutcome, EngineError> {
     if !undo.current.exists(&keys::entity(&alias.canonical_id))? {
         return blocked("its entity is deleted");
     }
-    if undo.mounts.router()?.by_accessor(&alias.mount_accessor).is_none() {
+    if undo.mounts.router()?.by_accessor(&alias.mount_accessor).is_none() && !is_retained(undo, scope, &alias.mount_accessor)? {
         return blocked("its auth method is disabled");
     }
     let is_rival = |(_, other): &(Scope, AliasRow)| other.mount_accessor == alias.mount_accessor && other.id != alias.id;
@@ -170,6 +184,10 @@ pub(super) fn restore_group(undo: &mut CoreUndo<'_>) -> Result<UndoOutcome, Engi
         }
         (Some(former), current) => (former, current),
     };
+    let (former, member_changes) = match current.as_ref().map(|current| merge_group(undo, &former, current)).transpose()?.flatten() {
+        Some((merged, changes)) => (merged, changes),
+        None => (former, MemberChanges::default()),
+    };
     if let Some(reason) = find_obstacle(undo, &former, current.is_none())? {
         return blocked(reason);
     }
@@ -177,7 +195,7 @@ pub(super) fn restore_group(undo: &mut CoreUndo<'_>) -> Result<UndoOutcome, Engi
     let mut group = GroupRow { member_groups, parents, writes: writes.max(former.writes), updated_ms, ..former.clone() };
     let member_groups = existing(undo.current, former.member_groups.clone(), keys::group)?;
     set_member_groups(undo.current, &mut group, member_groups, now)?;
-    let has_changed_members = restore_members(undo, &group)?;
+    let has_changed_members = restore_members(undo, &group, member_changes)?;
     if current.as_ref() == Some(&group) && !has_changed_members {
         return Ok(UndoOutcome::Unchanged);
     }
@@ -190,6 +208,39 @@ pub(super) fn restore_group(undo: &mut CoreUndo<'_>) -> Result<UndoOutcome, Engi
         join_parents(undo, &former)?;
     }
     Ok(UndoOutcome::Restored)
+}
+
+/// The members that other callers have added and removed after the selected changes.
+#[derive(Default)]
+struct MemberChanges {
+    added: Vec<String>,
+    removed: BTreeSet<String>,
+}
+
+/// Three-way merge of one field; `None` if both sides have changed it.
+fn merge<T: Clone + PartialEq>(former: &T, damaged: &T, current: &T) -> Option<T> {
+    if former == damaged { Some(current.clone()) } else { (current == damaged || current == former).then(|| former.clone()) }
+}
+
+/// Returns the former group with the later changes of other callers; `None` if there are none, or if they conflict.
+fn merge_group(undo: &mut CoreUndo<'_>, former: &GroupRow, current: &GroupRow) -> Result<Option<(GroupRow, MemberChanges)>, EngineError> {
+    let Some(view) = &mut undo.damaged else { return Ok(None) };
+    let Some(damaged) = view.get_json::<GroupRow>(undo.row)? else { return Ok(None) };
+    let merge_fields = || {
+        Some(GroupRow {
+            name: merge(&former.name, &damaged.name, &current.name)?,
+            metadata: merge(&former.metadata, &damaged.metadata, &current.metadata)?,
+            policies: merge(&former.policies, &damaged.policies, &current.policies)?,
+            member_groups: merge(&former.member_groups, &damaged.member_groups, &current.member_groups)?,
+            alias: merge(&former.alias, &damaged.alias, &current.alias)?,
+            ..former.clone()
+        })
+    };
+    let Some(merged) = merge_fields() else { return Ok(None) };
+    let before = BTreeSet::from_iter(members(view, &former.id)?);
+    let after = BTreeSet::from_iter(members(undo.current, &former.id)?);
+    undo.damaged = None;
+    Ok(Some((merged, MemberChanges { added: after.difference(&before).cloned().collect(), removed: &before - &after })))
 }
 
 fn find_obstacle(undo: &mut CoreUndo<'_>, group: &GroupRow, is_deleted: bool) -> Result<Option<&'static str>, BarrierError> {
@@ -213,7 +264,7 @@ fn find_obstacle(undo: &mut CoreUndo<'_>, group: &GroupRow, is_deleted: bool) ->
 }
 
 /// Reports whether the members have changed. Those of an external group follow from logins.
-fn restore_members(undo: &mut CoreUndo<'_>, group: &GroupRow) -> Result<bool, EngineError> {
+fn restore_members(undo: &mut CoreUndo<'_>, group: &GroupRow, later: MemberChanges) -> Result<bool, EngineError> {
     if group.is_external {
         return Ok(false);
     }
@@ -224,6 +275,8 @@ fn restore_members(undo: &mut CoreUndo<'_>, group: &GroupRow) -> Result<bool, En
             former.push(entity);
         }
     }
+    former.retain(|entity| !later.removed.contains(entity));
+    former.extend(later.added);
     former.sort_unstable();
     former.dedup();
     let former = existing(undo.current, former, keys::entity)?;

@@ -1,7 +1,9 @@
-//! The rows that have history, and the undo of the core's own objects.
+//! The kinds of rows, and the undo of the core's own objects.
 
 mod identity;
+pub(super) mod kinds;
 mod mounts;
+mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +14,7 @@ use crate::access::policy::builtin;
 use crate::base::keys;
 use crate::mounts::MountTable;
 use coffer_barrier::{BarrierError, Txn};
-use coffer_sdk::undo::{HistoryRows, Phase, RowKind, UndoOutcome, UndoReport};
+use coffer_sdk::undo::{UndoOutcome, UndoReport};
 use coffer_sdk::{Call, EngineError, Operation};
 use coffer_types::{Namespace, RowKey, Timestamp};
 
@@ -22,6 +24,8 @@ pub(crate) struct UndoOptions {
     pub is_dry_run: bool,
     /// Whether later changes of others are replaced too.
     pub is_forced: bool,
+    /// Whether the writes of earlier undos are selected too.
+    pub includes_undos: bool,
     /// Objects whose credentials return too.
     pub include_credentials: BTreeSet<String>,
     /// New paths of disabled mounts, by their former ones.
@@ -36,10 +40,14 @@ pub(super) struct CoreUndo<'a> {
     pub reader: &'a HistoryReader,
     pub namespace: &'a Namespace,
     pub row: &'a RowKey,
+    /// The row without its declared prefix.
+    pub name: &'a str,
     pub time: Timestamp,
     /// The state before all selected changes, also those of related objects.
     pub initial: &'a mut Txn,
     pub former: &'a mut Txn,
+    /// The state before the changes of other callers that follow the selected ones. A handler that keeps these changes takes it.
+    pub damaged: Option<&'a mut Txn>,
     pub latest: &'a mut Txn,
     pub current: &'a mut Txn,
     pub includes_credentials: bool,
@@ -66,6 +74,15 @@ impl CoreUndo<'_> {
 pub(super) enum CoreObject {
     /// One row, below this API path.
     Plain(&'static str),
+    /// One row below this API path, whose changes an undo only names: the accident must not remove its own traces.
+    Final(&'static str),
+    /// A quota below this API path.
+    Quota(&'static str),
+    MfaMethod,
+    OidcKey,
+    OidcClient,
+    ManagedKey,
+    Plugin,
     Entity,
     Alias,
     Group,
@@ -79,7 +96,12 @@ pub(super) enum CoreObject {
 impl CoreObject {
     pub fn undo(self, undo: &mut CoreUndo<'_>) -> Result<UndoOutcome, EngineError> {
         match self {
-            Self::Plain(_) => restore_row(undo),
+            Self::Plain(_) | Self::MfaMethod => restore_row(undo),
+            Self::Final(_) => settings::report_final(undo),
+            Self::Quota(_) => settings::restore_quota(undo),
+            Self::OidcKey => settings::restore_oidc_key(undo),
+            Self::OidcClient => settings::restore_oidc_client(undo),
+            Self::ManagedKey | Self::Plugin => settings::restore_key(undo),
             Self::Entity => identity::restore_entity(undo),
             Self::Alias => identity::restore_alias(undo),
             Self::Group => identity::restore_group(undo),
@@ -89,67 +111,6 @@ impl CoreObject {
             Self::NamespaceTombstone => mounts::restore_namespace(undo),
         }
     }
-}
-
-/// Folders of the core with history, below the prefix of a namespace. Rows of the seal, the keyring, replication, audit devices, tokens
-/// and leases must never be here.
-const CORE_ROWS: &[(&str, RowKind<CoreObject>)] = &[
-    ("policy/acl/", RowKind::Object(Phase::Access, CoreObject::Plain("sys/policies/acl/"))),
-    ("policy/password/", RowKind::Object(Phase::Access, CoreObject::Plain("sys/policies/password/"))),
-    ("token/role/", RowKind::Object(Phase::Access, CoreObject::Plain("auth/token/roles/"))),
-    ("identity/entity/", RowKind::Object(Phase::Access, CoreObject::Entity)),
-    ("identity/alias/", RowKind::Object(Phase::Membership, CoreObject::Alias)),
-    ("identity/group/", RowKind::Object(Phase::Membership, CoreObject::Group)),
-    ("mount/", RowKind::Object(Phase::Defaults, CoreObject::Mount)),
-    ("doomed/", RowKind::Object(Phase::Access, CoreObject::MountTombstone)),
-    ("namespace/", RowKind::Object(Phase::Defaults, CoreObject::Namespace)),
-    ("namespace-doomed/", RowKind::Object(Phase::Access, CoreObject::NamespaceTombstone)),
-    ("identity/entity-name/", RowKind::Part),
-    ("identity/merged/", RowKind::Part),
-    ("identity/mfa-key/", RowKind::Part),
-    ("identity/alias-id/", RowKind::Part),
-    ("identity/alias-name/", RowKind::Part),
-    ("identity/group-name/", RowKind::Part),
-    ("identity/group-alias-id/", RowKind::Part),
-    ("identity/group-alias-name/", RowKind::Part),
-    ("identity/member/", RowKind::Part),
-    ("identity/membership/", RowKind::Part),
-    ("identity/pending/", RowKind::Part),
-    ("identity/staged/", RowKind::Part),
-    ("quota/rate-limit/", RowKind::Part),
-    ("quota/lease-count/", RowKind::Part),
-];
-
-fn find<'p, F: Copy>(table: &[(&str, RowKind<F>)], path: &'p str) -> Option<(RowKind<F>, &'p str)> {
-    table.iter().find_map(|(prefix, kind)| Some((*kind, path.strip_prefix(prefix)?)))
-}
-
-/// Returns the kind of a row of the core, and its name in its folder.
-pub(super) fn core_row_kind(path: &str) -> Option<(RowKind<CoreObject>, &str)> {
-    find(CORE_ROWS, keys::split_namespace(path)?.1)
-}
-
-/// As [`core_row_kind`], for an engine that declares `rows`.
-pub(super) fn engine_row_kind(rows: HistoryRows, path: &str) -> Option<(RowKind, &str)> {
-    let (_, name) = path.split_once('/').filter(|_| !path.starts_with(keys::OWN))?;
-    find(rows, name)
-}
-
-/// Returns the kind of any row; `None` if it has no history.
-pub(super) fn row_kind(mounts: &MountTable, row: &RowKey) -> Result<Option<RowKind<()>>, EngineError> {
-    fn erased<F>((kind, _): (RowKind<F>, &str)) -> RowKind<()> {
-        match kind {
-            RowKind::Object(phase, _) => RowKind::Object(phase, ()),
-            RowKind::Part => RowKind::Part,
-            RowKind::Version => RowKind::Version,
-        }
-    }
-    if row.path.starts_with(keys::OWN) {
-        return Ok(core_row_kind(&row.path).map(erased));
-    }
-    let router = mounts.router()?;
-    let engine = row.path.split_once('/').and_then(|(mount_id, _)| router.by_id(mount_id)?.engine());
-    Ok(engine.and_then(|(kind, _)| engine_row_kind(kind.history, &row.path)).map(erased))
 }
 
 fn restore_row(undo: &mut CoreUndo<'_>) -> Result<UndoOutcome, EngineError> {

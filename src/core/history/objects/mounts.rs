@@ -3,13 +3,15 @@
 //! An undo disables and moves nothing, because that would revoke the leases of others.
 
 use super::CoreUndo;
+use crate::access::mfa::rows::LoginEnforcement;
 use crate::access::quota;
 use crate::base::history_keys::{self, Stamp};
-use crate::base::{NamespaceRow, keys};
+use crate::base::{NamespaceRow, Namespaces, identity_keys, keys};
 use crate::history::reader::Retention;
 use crate::mounts::{MountConfig, MountEntry, MountPath, MountTombstone, change_epoch, mount_api_path};
-use coffer_sdk::EngineError;
+use coffer_barrier::BarrierError;
 use coffer_sdk::undo::{UndoOutcome, if_retained};
+use coffer_sdk::{EngineError, MountClass};
 use coffer_types::{NamespaceId, Scope};
 
 /// Takes back the tombstone. Conflicts with the end of its retention, after which a job deletes the rows.
@@ -33,9 +35,29 @@ fn restored_ms(undo: &CoreUndo<'_>) -> u64 {
 
 fn restore_quotas(undo: &mut CoreUndo<'_>, new_path: &dyn Fn(&str) -> Option<String>) -> Result<(), EngineError> {
     if if_retained(quota::restore(undo.former, undo.current, new_path).map(Some))?.is_none() {
-        undo.note("its quotas are no longer in the history");
+        undo.report.omit("its quotas are no longer in the history");
     }
     Ok(())
+}
+
+/// Returns a login enforcement that has applied to the auth method before the selected changes, and no longer does.
+fn find_lost_enforcement(undo: &mut CoreUndo<'_>, namespaces: &Namespaces, method: &MountEntry) -> Result<Option<String>, BarrierError> {
+    let may_apply = |rule: &LoginEnforcement| {
+        let names_users = !rule.identity_entity_ids.is_empty() || !rule.identity_group_ids.is_empty();
+        names_users || rule.auth_method_accessors.contains(&method.accessor) || rule.auth_method_types.contains(&method.kind)
+    };
+    let enclosing = namespaces.along(&undo.namespace.path).map(|entry| &entry.namespace.id);
+    for namespace in [&NamespaceId::ROOT].into_iter().chain(enclosing) {
+        for name in undo.initial.children(&identity_keys::mfa_enforcements(namespace), None, usize::MAX)? {
+            let row = identity_keys::mfa_enforcement(namespace, &name);
+            let former: Option<LoginEnforcement> = undo.initial.get_json(&row)?;
+            let current: Option<LoginEnforcement> = undo.current.get_json(&row)?;
+            if former.is_some_and(|rule| may_apply(&rule)) && !current.is_some_and(|rule| may_apply(&rule)) {
+                return Ok(Some(name));
+            }
+        }
+    }
+    Ok(None)
 }
 
 pub(super) fn restore_mount(undo: &mut CoreUndo<'_>) -> Result<UndoOutcome, EngineError> {
@@ -51,6 +73,12 @@ pub(super) fn restore_mount(undo: &mut CoreUndo<'_>) -> Result<UndoOutcome, Engi
         return Err(EngineError::Invalid(format!(
             "its path is taken: choose another one with mount_paths, such as {name}={name}-restored"
         )));
+    }
+    if target.class == MountClass::Auth
+        && !undo.options.is_forced
+        && let Some(name) = if_retained(find_lost_enforcement(undo, &namespaces, &row))?
+    {
+        return Ok(UndoOutcome::Blocked(format!("the login enforcement {name:?} no longer guards it: restore that first, or use force")));
     }
     remove_tombstone(undo)?;
     undo.require_update(&mount_api_path(target.class, target.path));

@@ -10,15 +10,20 @@ use std::time::Duration;
 
 use super::rows::Window;
 use super::{History, HistoryConfig, SCOPES};
-use crate::base::LoopService;
 use crate::base::history_keys::{self, Stamp};
+use crate::base::{LoopService, keys};
+use crate::mounts::MountTombstone;
 use coffer_barrier::BarrierError;
 use coffer_sdk::EngineError;
 use coffer_sites::Action;
-use coffer_types::{KeyPrefix, Scope};
+use coffer_types::{KeyPrefix, NamespaceId, Scope};
+use thinning::Writer;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 const SCAN_BYTES: usize = 256 * 1024;
+
+/// Bytes by partition.
+type Sizes = BTreeMap<String, u64>;
 
 /// Upper bounds of the bytes in each scope. Each count makes one exact.
 #[derive(Default)]
@@ -94,12 +99,21 @@ impl History {
     /// Begins a window after a restore, at a new site, and when history is turned on. Returns the stamp before which no row is needed.
     async fn update_window(&self, scope: Scope) -> Result<(HistoryConfig, Stamp), EngineError> {
         let key = history_keys::window(scope);
+        let epoch = self.config().epoch;
+        let was_full = self.begin()?.get_json::<Window>(&key)?.is_some_and(|window| window.epoch == epoch && window.full_start.is_some());
+        let becomes_full = !was_full && self.config().is_enabled() && self.is_full_everywhere(scope).await;
         let now = self.next_stamp()?;
+        let full_start = becomes_full.then_some(now);
         let updated = self.ctx.write(|txn| {
             let config = HistoryConfig::read(txn)?;
             match (config.is_enabled(), txn.get_json::<Window>(&key)?) {
-                (true, Some(window)) if window.epoch == config.epoch => return Ok((config, window.start)),
-                (true, _) => txn.put_json(key.clone(), &Window { epoch: config.epoch, start: now }),
+                (true, Some(window)) if window.epoch == config.epoch => {
+                    if becomes_full && window.full_start.is_none() {
+                        txn.put_json(key.clone(), &Window { full_start, ..window });
+                    }
+                    return Ok((config, window.start));
+                }
+                (true, _) => txn.put_json(key.clone(), &Window { epoch: config.epoch, start: now, full_start }),
                 (false, Some(_)) => txn.delete(key.clone()),
                 (false, None) => {}
             }
@@ -108,8 +122,7 @@ impl History {
         Ok(updated.await?)
     }
 
-    /// Returns the bytes of each partition.
-    async fn count(&self, scope: Scope) -> Result<BTreeMap<String, u64>, BarrierError> {
+    async fn count(&self, scope: Scope) -> Result<Sizes, BarrierError> {
         let estimate = self.usage.of(scope).load(Ordering::Relaxed);
         let view = self.ctx.store.reader();
         let mut sizes = BTreeMap::new();
@@ -128,18 +141,27 @@ impl History {
         Ok(sizes)
     }
 
-    /// Removes repeated overwrites first, and then the oldest changes of the largest partitions.
+    /// Removes repeated overwrites first, and then the oldest changes of the namespaces with the most history.
     async fn shrink(&self, scope: Scope, target_bytes: u64) -> Result<(), EngineError> {
-        let thinned_before = self.next_stamp()?;
-        let estimate = self.usage.of(scope).load(Ordering::Relaxed);
-        self.thin(scope, thinned_before).await?;
-        // A script that still loops must not cause an eviction by what it wrote during the thinning.
-        let written_since = self.usage.of(scope).load(Ordering::Relaxed).saturating_sub(estimate);
-        let mut sizes = self.count(scope).await?;
-        let mut excess = sizes.values().sum::<u64>().saturating_sub(target_bytes + written_since);
+        let mut sizes = BTreeMap::new();
+        let mut excess = 0;
+        for writer in [Writer::Caller, Writer::DisplayName] {
+            let thinned_before = self.next_stamp()?;
+            let estimate = self.usage.of(scope).load(Ordering::Relaxed);
+            self.thin(scope, thinned_before, writer).await?;
+            // A script that still loops must not cause an eviction by what it wrote during the thinning.
+            let written_since = self.usage.of(scope).load(Ordering::Relaxed).saturating_sub(estimate);
+            sizes = self.count(scope).await?;
+            excess = sizes.values().sum::<u64>().saturating_sub(target_bytes + written_since);
+            if excess == 0 {
+                return Ok(());
+            }
+        }
         // Other partitions retain disabled mounts and deleted namespaces.
         sizes.retain(|partition, _| partition.ends_with('/'));
+        let mut namespaces = self.by_namespace(scope, sizes)?;
         while excess > 0
+            && let Some(sizes) = namespaces.values_mut().max_by_key(|sizes| sizes.values().sum::<u64>())
             && let Some((partition, size)) = sizes.iter_mut().filter(|(_, size)| **size > 0).max_by_key(|(_, size)| **size)
         {
             let freed = self.evict(scope, partition, excess.min(size.div_ceil(2))).await?;
@@ -149,5 +171,24 @@ impl History {
             excess = excess.saturating_sub(freed);
         }
         Ok(())
+    }
+
+    fn by_namespace(&self, scope: Scope, sizes: Sizes) -> Result<BTreeMap<NamespaceId, Sizes>, EngineError> {
+        let router = self.mounts.router()?;
+        let mut txn = self.begin()?;
+        let mut namespaces: BTreeMap<NamespaceId, Sizes> = BTreeMap::new();
+        for (partition, size) in sizes {
+            let mount_id = partition.trim_end_matches('/');
+            let namespace = match (keys::split_namespace(&partition), router.by_id(mount_id)) {
+                (Some((namespace, _)), _) => namespace,
+                (None, Some(mounted)) => mounted.mount.namespace.id.clone(),
+                (None, None) => {
+                    let tombstone: Option<MountTombstone> = txn.get_json(&keys::mount_tombstone(scope, mount_id))?;
+                    tombstone.map_or(NamespaceId::ROOT, |tombstone| tombstone.namespace)
+                }
+            };
+            namespaces.entry(namespace).or_default().insert(partition, size);
+        }
+        Ok(namespaces)
     }
 }

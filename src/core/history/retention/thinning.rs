@@ -5,17 +5,26 @@
 use std::time::Duration;
 
 use crate::base::history_keys::{self, Stamp};
-use crate::history::objects::row_kind;
+use crate::history::objects::kinds::row_kind;
 use crate::history::rows::{ChangeRecord, FormerState, FormerValue};
 use crate::history::{History, HistoryReader};
 use crate::jobs::PagedScan;
-use coffer_barrier::Txn;
+use coffer_barrier::{Author, Txn};
 use coffer_sdk::EngineError;
 use coffer_sdk::undo::RowKind;
 use coffer_types::{RowKey, Scope};
 
 /// A value that has lasted this long may be the one to restore, even if the same caller has replaced it.
 const SHORT_LIFETIME: Duration = Duration::from_secs(300);
+
+/// What the changes of one writer have in common.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Writer {
+    /// The entity, or the token without one.
+    Caller,
+    /// Also covers a script that creates a token for each write, but may take two callers for one.
+    DisplayName,
+}
 
 struct Entry {
     row: RowKey,
@@ -52,7 +61,7 @@ impl Step {
 }
 
 impl History {
-    pub(super) async fn thin(&self, scope: Scope, before: Stamp) -> Result<(), EngineError> {
+    pub(super) async fn thin(&self, scope: Scope, before: Stamp, writer: Writer) -> Result<(), EngineError> {
         let values = history_keys::former_values(scope, "");
         let mut scan = PagedScan::new(&self.ctx, &values);
         let mut previous: Option<Entry> = None;
@@ -63,7 +72,12 @@ impl History {
                 page.iter().filter_map(|key| history_keys::split_former_value(&key.path)).filter(|(_, stamp)| *stamp < before)
             {
                 let row = RowKey::new(scope, path);
-                let Some(value) = reader.former_value(&row, stamp)? else { continue };
+                let Some(mut value) = reader.former_value(&row, stamp)? else { continue };
+                if writer == Writer::DisplayName
+                    && let Some(record) = reader.record_of(&row, stamp)?
+                {
+                    value.author = FormerValue::tag_of(&Author { display_name: record.author.display_name, ..Author::default() });
+                }
                 let mut entry = Entry { row, stamp, value };
                 if let Some(previous) = previous.filter(|previous| entry.overwrites_own(previous)) {
                     steps.extend(self.plan_step(&reader, &previous, &mut entry)?);

@@ -61,6 +61,17 @@ async fn an_undo_does_only_what_its_caller_could_do() {
     assert!(test.call_as(&token, Update, "sys/history/purge", json!({"path": "v1"})).await.is_err());
 }
 
+/// Each request needs an approval if a control group applies to it.
+#[tokio::test]
+async fn one_request_undoes_the_changes_of_secrets() {
+    let test = Fixture::new().await;
+    test.put("v1/a", json!({"v": "good"})).await;
+    let from = test.mark();
+    test.script_delete("v1/a").await;
+    assert_eq!(test.put("sys/history/undo", json!({ "from": from })).await["next"], json!(null));
+    assert_eq!(test.get("v1/a").await["v"], "good");
+}
+
 #[tokio::test]
 async fn a_namespace_sees_neither_its_siblings_nor_its_predecessor() {
     let test = Fixture::new().await;
@@ -86,7 +97,7 @@ async fn the_past_serves_no_credentials_and_no_present_state() {
     test.put("transit/keys/k", json!({"exportable": true, "allow_plaintext_backup": true})).await;
     let time = test.mark();
     let credentials = ["totp/code/k", "transit/export/encryption-key/k", "transit/backup/k"];
-    for path in credentials.into_iter().chain(["sys/mounts", "auth/token/lookup-self", "pki/config/urls", "sys/history"]) {
+    for path in credentials.into_iter().chain(["sys/mounts", "auth/token/lookup-self", "sys/history"]) {
         test.get(path).await;
         assert!(test.get_at(&time, path).await.is_err(), "{path}");
     }

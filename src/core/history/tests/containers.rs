@@ -61,6 +61,52 @@ async fn a_replaced_mount_returns_only_at_another_path() {
     assert!(!matches_a_mount(&test, &from, "v1=pki").await);
 }
 
+#[tokio::test]
+async fn the_replacement_of_a_mount_keeps_the_secrets_that_applications_read() {
+    let test = Fixture::new().await;
+    let from = test.mark();
+    test.script_delete("sys/mounts/v1").await;
+    test.script_put("sys/mounts/v1", json!({"type": "kv"})).await;
+    test.script_put("v1/a", json!({"v": "works"})).await;
+    assert_has(&test.undo(&from, json!({})).await["v1/a"], "has replaced another one");
+    assert_eq!(test.get("v1/a").await["v"], "works");
+}
+
+#[tokio::test]
+async fn what_the_changes_have_created_and_removed_stays_removed() {
+    let test = Fixture::new().await;
+    let from = test.mark();
+    test.put("sys/auth/other", json!({"type": "userpass"})).await;
+    test.script_put("sys/auth/tmp", json!({"type": "userpass"})).await;
+    test.script_put("auth/tmp/users/u", json!({"password": "p"})).await;
+    test.script_put("sys/namespaces/tmp", json!({})).await;
+    test.script_put("tmp/sys/policies/acl/p", json!({"policy": "# p"})).await;
+    for path in ["sys/auth/tmp", "sys/auth/other", "sys/namespaces/tmp"] {
+        test.script_delete(path).await;
+    }
+    test.settle().await;
+    assert_eq!(Vec::from_iter(test.undo(&from, json!({})).await.into_keys()), ["sys/auth/other"]);
+    assert!(test.get("sys/auth").await["tmp/"].is_null() && test.get("sys/namespaces/tmp").await.is_null());
+}
+
+#[tokio::test]
+async fn a_tenant_sees_nothing_of_the_children_of_an_earlier_namespace_at_its_path() {
+    let test = Fixture::new().await;
+    let use_child = async |name: &str| {
+        test.put(&format!("a/sys/namespaces/{name}"), json!({})).await;
+        test.put(&format!("a/{name}/sys/policies/acl/{name}-policy"), json!({"policy": "# p"})).await;
+        test.script_delete(&format!("a/sys/namespaces/{name}")).await;
+    };
+    test.put("sys/namespaces/a", json!({})).await;
+    use_child("former").await;
+    test.script_delete("sys/namespaces/a").await;
+    test.settle().await;
+    test.put("sys/namespaces/a", json!({})).await;
+    use_child("own").await;
+    let changes = test.get("a/sys/history").await["changes"].to_string();
+    assert!(changes.contains("own-policy") && !changes.contains("former"), "{changes}");
+}
+
 /// Reports whether any page of a dry run matches `mount_paths`.
 async fn matches_a_mount(test: &Fixture, from: &str, mount_paths: &str) -> bool {
     let mut body = json!({"from": from, "accessor": test.accessor, "mount_paths": mount_paths, "dry_run": true});

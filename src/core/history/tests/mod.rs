@@ -2,9 +2,11 @@
 
 mod access;
 mod containers;
+mod jobs;
 mod objects;
 mod properties;
 mod retention;
+mod settings;
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -116,7 +118,8 @@ impl Fixture {
             let page = data_of(self.call_as(token, Update, path, body.clone()).await.unwrap());
             for object in page["objects"].as_array().unwrap() {
                 let result = results.entry(object["path"].as_str().unwrap().to_owned()).or_default();
-                *result += &format!("{} {}", object["action"].as_str().unwrap(), object["notes"]);
+                let rest = if object["complete"] == true { "" } else { " incomplete" };
+                *result += &format!("{} {}{rest}", object["action"].as_str().unwrap(), object["notes"]);
             }
             let Some(next) = page["next"].as_str() else { return results };
             body["after"] = next.into();

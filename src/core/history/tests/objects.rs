@@ -186,6 +186,79 @@ async fn a_replaced_key_stays_exportable_and_takes_no_key_that_is_not() {
 }
 
 #[tokio::test]
+async fn a_key_that_does_not_fit_beside_its_replacement_returns_under_another_name() {
+    let test = Fixture::new().await;
+    test.put("transit/keys/k", json!({})).await;
+    test.put("transit/keys/k/rotate", json!({})).await;
+    test.put("transit/keys/k/config", json!({"min_decryption_version": 2, "deletion_allowed": true})).await;
+    let before = encrypt(&test).await;
+    let from = test.mark();
+    test.script_delete("transit/keys/k").await;
+    let after = encrypt(&test).await;
+    for _ in 0..2 {
+        assert_has(&test.undo(&from, json!({"force": true})).await["transit/keys/k"], "k-restored");
+        test.put("transit/decrypt/k-restored", before.clone()).await;
+        test.put("transit/decrypt/k", after.clone()).await;
+    }
+}
+
+#[tokio::test]
+async fn an_undo_takes_back_earlier_undos_only_on_request() {
+    let test = Fixture::new().await;
+    let undo = async |body| test.undo_as(&test.root, "sys/history/undo", body).await;
+    test.put("v1/a", json!({"v": "good"})).await;
+    let mut times = Vec::new();
+    for value in ["bad", "worse"] {
+        times.push(test.mark());
+        test.script_put("v1/a", json!({ "v": value })).await;
+    }
+    let after_accident = test.mark();
+    for (from, expected) in [(&times[1], "bad"), (&times[0], "good"), (&after_accident, "good")] {
+        undo(json!({ "from": from })).await;
+        assert_eq!(test.get("v1/a").await["v"], expected);
+    }
+    undo(json!({"from": after_accident, "include_undos": true})).await;
+    assert_eq!(test.get("v1/a").await["v"], "worse");
+}
+
+#[tokio::test]
+async fn earlier_versions_are_undeleted_or_named() {
+    let test = Fixture::new().await;
+    test.put("v2/metadata/full", json!({"max_versions": 2})).await;
+    for (name, value) in [("a", "1"), ("a", "2"), ("a", "3"), ("full", "1"), ("full", "2")] {
+        test.put(&format!("v2/data/{name}"), secret(value)).await;
+    }
+    let versions = test.get("v2/metadata/a").await["versions"].clone();
+    let from = test.mark();
+    test.script_put("v2/delete/a", json!({"versions": [1, 2]})).await;
+    test.script_put("v2/data/full", secret("bad")).await;
+    assert_has(&test.undo(&from, json!({})).await["v2/data/full"], "only the history has: 1");
+    assert_eq!(test.get("v2/metadata/a").await["versions"], versions);
+    assert_eq!(test.undo(&from, json!({})).await, Results::new());
+}
+
+#[tokio::test]
+async fn a_group_is_selected_by_name_and_keeps_the_later_changes_of_others() {
+    let test = Fixture::new().await;
+    let mut ids = Vec::new();
+    for name in ["stays", "removed", "added"] {
+        ids.push(test.put("identity/entity", json!({ "name": name })).await["id"].clone());
+    }
+    let path = "identity/group/name/ops";
+    test.put(path, json!({"policies": "good", "member_entity_ids": [ids[0], ids[1]]})).await;
+    let from = test.mark();
+    test.script_put(path, json!({"policies": "bad", "member_entity_ids": [ids[0]]})).await;
+    test.put(path, json!({"member_entity_ids": [ids[0], ids[2]]})).await;
+    assert_eq!(test.get("sys/history").await["changes"].as_array().unwrap().last().unwrap()["name_path"], path);
+    assert_eq!(Vec::from_iter(test.undo(&from, json!({ "path": path })).await.into_values()), ["restored []"]);
+    let group = test.get(path).await;
+    assert_eq!((&group["policies"], group["member_entity_ids"].as_array().unwrap().len()), (&json!(["good"]), 3));
+
+    test.put(path, json!({"policies": "other"})).await;
+    assert_has(&test.undo(&from, json!({})).await.into_values().next().unwrap(), "root changed it");
+}
+
+#[tokio::test]
 async fn deleted_issuers_return_and_a_revoked_one_stays_revoked() {
     let test = Fixture::new().await;
     for name in ["first", "second"] {
@@ -240,16 +313,22 @@ async fn a_deleted_role_returns_without_its_secret_ids() {
 #[tokio::test]
 async fn the_path_of_each_object_is_an_endpoint_that_reads_and_writes_it() {
     let test = TestCore::new(&KINDS).await;
-    for kind in KINDS.iter().filter(|kind| !kind.history.is_empty()) {
+    for kind in KINDS.iter().filter(|kind| kind.mountable) {
         let table = if kind.class == MountClass::Auth { "auth" } else { "mounts" };
         let name = if kind.name == "kv" { "kv-v2" } else { kind.name };
         test.data(Update, &format!("sys/{table}/{name}"), json!({ "type": name })).await;
         let router = test.core.mounts.router().unwrap();
         let mounted = router.at(&Default::default(), &crate::mounts::full_path(kind.class, name)).unwrap();
         for (prefix, _) in kind.history.iter().filter(|(_, row_kind)| matches!(row_kind, RowKind::Object(..))) {
+            // Settings with fixed names.
+            if *prefix == "config/" && kind.name != "database" {
+                continue;
+            }
             let path = (kind.api_path)(&mounted.mount, &[*prefix, if prefix.ends_with('/') { "name" } else { "" }].concat());
             let has = |operation| mounted.engine().unwrap().1.find(operation, &path).is_ok();
-            assert!(has(Read) && has(Update), "{name}: {path}");
+            // As in Vault, this one can't be read.
+            let is_write_only = (name, &*path) == ("rabbitmq", "config/connection");
+            assert!((has(Read) || is_write_only) && has(Update), "{name}: {path}");
         }
     }
 }

@@ -90,7 +90,7 @@ async fn request(test: &Fixture, (kind, index, value): (u8, usize, usize)) -> (O
 }
 
 async fn assert_undo_restores(test: &Fixture, (time, expected): &(String, State)) {
-    let undo = || test.undo_as(&test.root, "sys/history/undo", json!({ "from": time }));
+    let undo = || test.undo_as(&test.root, "sys/history/undo", json!({ "from": time, "include_undos": true }));
     let mut results = undo().await;
     // Two groups that have changed places block each other. The undo reports that, and the runbook repeats it.
     if results.values().any(|result| result.contains("cyclic relationship")) {

@@ -5,7 +5,7 @@ use serde_json::json;
 use super::{Fixture, assert_has};
 use crate::base::history_keys::OWN;
 use crate::testing::eventually;
-use coffer_sdk::Operation::Delete;
+use coffer_sdk::Operation::{Delete, Update};
 use coffer_types::{Scope, Ttl};
 
 const LIMIT: u64 = 1 << 20;
@@ -38,6 +38,39 @@ async fn a_script_in_a_loop_does_not_flush_the_history() {
     assert_has(&test.get_at(&during[0], "v2/data/a").await.unwrap_err(), "evicted");
     test.undo(&from, json!({})).await;
     assert_eq!(test.get("v2/data/a").await["data"]["v"], "good");
+}
+
+#[tokio::test]
+async fn a_loop_with_a_token_for_each_write_does_not_flush_the_history() {
+    let test = Fixture::new().await;
+    test.put("sys/config/history", json!({ "max_bytes": LIMIT })).await;
+    test.put("v2/data/a", json!({"data": {"v": "good"}})).await;
+    let from = test.mark();
+    test.script_delete("v2/metadata/a").await;
+    for _ in 0..150 {
+        let token = test.token(&["root"]).await;
+        test.call_as(&token, Update, "v2/data/b", json!({"data": {"v": "x".repeat(10_000)}})).await.unwrap();
+    }
+    until_within_limit(&test).await;
+    test.undo(&from, json!({})).await;
+    assert_eq!(test.get("v2/data/a").await["data"]["v"], "good");
+}
+
+#[tokio::test]
+async fn the_namespace_with_the_most_history_loses_it_first() {
+    let test = Fixture::new().await;
+    test.put("sys/config/history", json!({ "max_bytes": LIMIT })).await;
+    test.put("sys/namespaces/other", json!({})).await;
+    test.put("v1/a", json!({"v": "x".repeat(100_000)})).await;
+    let from = test.mark();
+    test.script_delete("v1/a").await;
+    for n in 0..20 {
+        test.put(&format!("other/sys/mounts/kv{n}"), json!({"type": "kv"})).await;
+        test.put(&format!("other/kv{n}/a"), json!({"v": "x".repeat(80_000)})).await;
+        test.call(Delete, &format!("other/kv{n}/a"), json!({})).await.unwrap();
+    }
+    until_within_limit(&test).await;
+    assert_has(&test.undo(&from, json!({})).await["v1/a"], "restored");
 }
 
 #[tokio::test]

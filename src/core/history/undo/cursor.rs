@@ -6,23 +6,28 @@ use crate::history::catalog::{Handler, Object};
 use crate::history::objects::CoreObject;
 use crate::history::rows::ChangeKind;
 use crate::history::selection::Position;
+use coffer_sdk::undo::Phase;
 use coffer_types::limits::API_PATH_BYTES_MAX;
 
-/// Lower ranks are the depths of deleted namespaces.
-const DISABLED_MOUNTS: usize = API_PATH_BYTES_MAX;
+/// Guards come first, and then deleted namespaces by their depth.
+const NAMESPACES: usize = 1;
 /// New identities are removed early, because they may have the names of deleted ones.
-const NEW_ALIASES: usize = DISABLED_MOUNTS + 1;
-const NEW_IDENTITIES: usize = DISABLED_MOUNTS + 2;
-const PHASES: usize = DISABLED_MOUNTS + 3;
+const NEW_ALIASES: usize = NAMESPACES + API_PATH_BYTES_MAX;
+const NEW_IDENTITIES: usize = NEW_ALIASES + 1;
+/// Policies and identities are in place before any auth method returns.
+const BEFORE_MOUNTS: usize = NEW_IDENTITIES + 1;
+const DISABLED_MOUNTS: usize = BEFORE_MOUNTS + Phase::Keys as usize;
+const AFTER_MOUNTS: usize = DISABLED_MOUNTS + 1;
 
 pub(super) fn rank(object: &Object, change: ChangeKind) -> Option<usize> {
     Some(match (&object.handler, change) {
-        (Handler::Core(_, CoreObject::NamespaceTombstone), _) => object.short_path.as_ref()?.matches('/').count(),
+        _ if object.phase()? == Phase::Guards => 0,
+        (Handler::Core(_, CoreObject::NamespaceTombstone), _) => NAMESPACES + object.short_path.as_ref()?.matches('/').count(),
         (Handler::Core(_, CoreObject::MountTombstone), _) => DISABLED_MOUNTS,
         (Handler::Core(_, CoreObject::Alias), ChangeKind::Create) => NEW_ALIASES,
         (Handler::Core(_, CoreObject::Entity | CoreObject::Group), ChangeKind::Create) => NEW_IDENTITIES,
-        (Handler::Core(phase, _) | Handler::Engine(phase, ..), _) => PHASES + *phase as usize,
-        (Handler::None, _) => return None,
+        (Handler::Core(phase, _), _) if *phase < Phase::Keys => BEFORE_MOUNTS + *phase as usize,
+        _ => AFTER_MOUNTS + object.phase()? as usize,
     })
 }
 

@@ -3,7 +3,9 @@
 //! Each object is restored in a fork of the request's transaction, which is merged only if the caller is allowed all of its effects. So a
 //! dry run takes the same steps. An undo is idempotent: after an interruption, it is repeated at any site.
 
+mod containers;
 mod cursor;
+mod handler;
 mod timeline;
 
 use std::collections::HashSet;
@@ -13,12 +15,12 @@ use serde::Serialize;
 pub(crate) use cursor::UndoCursor;
 
 use super::catalog::{Catalog, Handler, Object};
-use super::objects::{CoreObject, CoreUndo, UndoOptions, engine_row_kind};
+use super::objects::{CoreObject, UndoOptions};
 use super::past_view::explain;
 use super::selection::{Change, ChangeScan, Selection};
 use crate::base::history_keys::{self, Stamp};
 use coffer_barrier::Txn;
-use coffer_sdk::undo::{Phase, Undo, UndoOutcome, UndoReport};
+use coffer_sdk::undo::{Phase, UndoOutcome, UndoReport};
 use coffer_sdk::{EngineError, Operation};
 use coffer_types::limits::BATCH_BYTES_MAX;
 use coffer_types::{RowKey, Scope};
@@ -29,6 +31,8 @@ const PAGE_OBJECTS_MAX: usize = 250;
 const PAGE_BYTES_MAX: usize = BATCH_BYTES_MAX / 8;
 /// Leaves capacity for encryption and preconditions.
 const OBJECT_BYTES_MAX: usize = BATCH_BYTES_MAX / 8 * 7;
+
+const IN_REPLACEMENT: &str = "its mount has replaced another one, so applications may depend on it";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -45,7 +49,11 @@ enum Action {
 #[derive(Debug, Serialize)]
 pub(crate) struct ObjectResult {
     path: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name_path: Option<String>,
     action: Action,
+    /// Whether all selected changes of the object are undone, apart from revocations and rotations.
+    complete: bool,
     notes: Vec<String>,
 }
 
@@ -63,6 +71,12 @@ pub(crate) struct UndoPage {
     pub next: Option<UndoCursor>,
 }
 
+impl UndoPage {
+    fn is_empty(&self) -> bool {
+        self.objects.is_empty() && self.unchanged == 0 && self.hidden == 0
+    }
+}
+
 /// One request of an undo.
 pub(crate) struct UndoRun<'a> {
     catalog: Catalog<'a>,
@@ -74,11 +88,27 @@ pub(crate) struct UndoRun<'a> {
 
 impl<'a> UndoRun<'a> {
     pub fn new(catalog: Catalog<'a>, selection: &'a Selection, options: &'a UndoOptions) -> Self {
-        Self { timelines: Timelines::new(catalog.reader.clone(), selection), catalog, selection, options, visited: HashSet::new() }
+        Self {
+            timelines: Timelines::new(catalog.reader.clone(), selection, options.includes_undos),
+            catalog,
+            selection,
+            options,
+            visited: HashSet::new(),
+        }
     }
 
     /// Writes the page at `cursor` to `txn`. A page has objects of one rank, so that all of earlier ranks are committed.
-    pub fn run_page(mut self, txn: &mut Txn, scope: Scope, mut cursor: UndoCursor) -> Result<UndoPage, EngineError> {
+    pub fn run_page(mut self, txn: &mut Txn, scope: Scope, cursor: UndoCursor) -> Result<UndoPage, EngineError> {
+        let page = self.scan_page(txn, scope, cursor)?;
+        // The first scan usually only finds the first rank. A control group would spend an approval on it.
+        match page.next {
+            Some(next) if page.is_empty() => self.scan_page(txn, scope, next),
+            _ => Ok(page),
+        }
+    }
+
+    fn scan_page(&mut self, txn: &mut Txn, scope: Scope, mut cursor: UndoCursor) -> Result<UndoPage, EngineError> {
+        self.visited.clear();
         let scopes = [scope];
         let mut scan = ChangeScan::new(&self.catalog.reader, &scopes, self.selection, cursor.position);
         let mut page = UndoPage::default();
@@ -131,9 +161,7 @@ impl<'a> UndoRun<'a> {
     }
 
     fn record_matched_options(&self, object: &Object, page: &mut UndoPage) {
-        if self.options.include_credentials.contains(&object.path) {
-            page.matched_credentials.push(self.relative(&object.path).to_owned());
-        }
+        page.matched_credentials.extend(self.named_credential(object).map(|path| self.relative(path).to_owned()));
         let Some((path, new_path)) = object.short_path.as_ref().and_then(|path| self.options.mount_paths.get_key_value(path)) else {
             return;
         };
@@ -150,32 +178,38 @@ impl<'a> UndoRun<'a> {
 
     /// Returns `None` if the object has its former state.
     fn undo_object(&mut self, object: &Object, change: &Change, fork: &mut Txn) -> Result<Option<ObjectResult>, EngineError> {
-        let target = self.timelines.target(&change.row, change.position.stamp, self.options.is_forced)?;
+        if self.is_transient(object, &change.row)? {
+            return Ok(None);
+        }
+        let has_rotations = object.phase().is_some_and(Phase::has_rotations);
+        let mut target = self.timelines.target(&change.row, change.position.stamp, self.options.is_forced, has_rotations)?;
         let mut report = UndoReport::default();
-        let outcome = self.restore(object, &change.row, &target, fork, &mut report).map_err(explain);
-        if matches!(outcome, Ok(UndoOutcome::Unchanged)) && report.notes.is_empty() {
+        let outcome = self.restore(object, &change.row, &mut target, fork, &mut report).map_err(explain);
+        let is_unchanged = matches!(outcome, Ok(UndoOutcome::Unchanged));
+        if is_unchanged && report.notes.is_empty() {
             return Ok(None);
         }
         report.notes.extend(target.interleaved.map(|change| format!("as it was after {change}")));
-        let (action, notes) = match (outcome, target.conflict) {
+        let (action, complete, notes) = match (outcome, target.conflict.filter(|_| !is_unchanged || report.is_partial)) {
             (Err(error), _) if !matches!(error, EngineError::Invalid(_) | EngineError::AsFailure(_)) => return Err(error),
-            (_, Some(conflict)) => (Action::Kept, vec![conflict]),
-            (Ok(UndoOutcome::Unchanged), None) => (Action::Kept, report.notes),
-            (Ok(UndoOutcome::Restored), None) => (Action::Restored, report.notes),
-            (Ok(UndoOutcome::Deleted), None) => (Action::Deleted, report.notes),
-            (Ok(UndoOutcome::Kept(reason)), None) => (Action::Kept, vec![reason]),
-            (Ok(UndoOutcome::Blocked(reason)), None) if self.options.is_dry_run => (Action::Dependent, vec![reason]),
-            (Ok(UndoOutcome::Blocked(reason)), None) => (Action::Failed, vec![reason]),
-            (Err(error), None) => (Action::Failed, vec![error.to_string()]),
+            (_, Some(conflict)) => (Action::Kept, false, vec![conflict]),
+            (Ok(UndoOutcome::Unchanged), None) => (Action::Kept, !report.is_partial, report.notes),
+            (Ok(UndoOutcome::Restored), None) => (Action::Restored, !report.is_partial, report.notes),
+            (Ok(UndoOutcome::Deleted), None) => (Action::Deleted, !report.is_partial, report.notes),
+            (Ok(UndoOutcome::Kept(reason)), None) => (Action::Kept, false, vec![reason]),
+            (Ok(UndoOutcome::Blocked(reason)), None) if self.options.is_dry_run => (Action::Dependent, true, vec![reason]),
+            (Ok(UndoOutcome::Blocked(reason)), None) => (Action::Failed, false, vec![reason]),
+            (Err(error), None) => (Action::Failed, false, vec![error.to_string()]),
         };
-        Ok(Some(ObjectResult { path: self.relative(&object.path).to_owned(), action, notes }))
+        let name_path = object.name_path.as_ref().map(|path| self.relative(path).to_owned());
+        Ok(Some(ObjectResult { path: self.relative(&object.path).to_owned(), name_path, action, complete, notes }))
     }
 
     fn restore(
         &self,
         object: &Object,
         row: &RowKey,
-        target: &Target,
+        target: &mut Target,
         fork: &mut Txn,
         report: &mut UndoReport,
     ) -> Result<UndoOutcome, EngineError> {
@@ -185,7 +219,9 @@ impl<'a> UndoRun<'a> {
         {
             return Err(EngineError::Invalid(format!("the byte limit has removed its history before {}", horizon.time().rfc3339())));
         }
-        if self.catalog.is_in_deleted_namespace(object) {
+        // A guard returns into the retained rows of its mount or namespace, before these do.
+        let is_guard = object.phase() == Some(Phase::Guards);
+        if self.catalog.is_in_deleted_namespace(object) && !is_guard {
             return Ok(UndoOutcome::Blocked("its namespace is deleted".to_owned()));
         }
         let exists = fork.exists(row)?;
@@ -193,6 +229,7 @@ impl<'a> UndoRun<'a> {
         let operations: &[Operation] = match outcome {
             UndoOutcome::Restored if exists => &[Operation::Update],
             UndoOutcome::Restored => &[Operation::Create, Operation::Update],
+            UndoOutcome::Deleted if self.is_in_replacement(object, fork)? => return Ok(UndoOutcome::Kept(IN_REPLACEMENT.to_owned())),
             UndoOutcome::Deleted => &[Operation::Delete],
             _ => return Ok(outcome),
         };
@@ -201,7 +238,7 @@ impl<'a> UndoRun<'a> {
         if fork.bytes_written() > OBJECT_BYTES_MAX {
             return Err(EngineError::Invalid(format!("it has {} bytes, the limit of an undo is {OBJECT_BYTES_MAX}", fork.bytes_written())));
         }
-        Ok(if object.is_in_disabled_mount { UndoOutcome::Blocked("its mount is disabled".to_owned()) } else { outcome })
+        Ok(if object.is_in_disabled_mount && !is_guard { UndoOutcome::Blocked("its mount is disabled".to_owned()) } else { outcome })
     }
 
     fn authorize(&self, object: &Object, report: &UndoReport) -> Result<(), EngineError> {
@@ -218,51 +255,9 @@ impl<'a> UndoRun<'a> {
         }
     }
 
-    fn run_handler(
-        &self,
-        object: &Object,
-        row: &RowKey,
-        target: &Target,
-        current: &mut Txn,
-        report: &mut UndoReport,
-    ) -> Result<UndoOutcome, EngineError> {
-        let Catalog { history, call, reader, .. } = &self.catalog;
-        let engine = if let Handler::Engine(.., mounted) = &object.handler { mounted.engine() } else { None };
-        let (rows, local) = engine.map(|(kind, _)| (kind.history, kind.local)).unwrap_or_default();
-        let former = &mut history.begin_before(current, target.before, rows)?;
-        let latest = &mut if current.exists(row)? { current.fork() } else { history.begin_before(current, target.last, rows)? };
-        let first_stamp = history.start(reader, row.scope)?.max(Stamp::at(self.selection.from));
-        let time = target.before.time();
-        let includes_credentials = self.options.include_credentials.contains(&object.path);
-        match &object.handler {
-            Handler::Core(_, kind) => kind.undo(&mut CoreUndo {
-                call,
-                options: self.options,
-                mounts: &history.mounts,
-                reader,
-                namespace: &object.namespace,
-                row,
-                time,
-                initial: &mut history.begin_before(current, first_stamp, rows)?,
-                former,
-                latest,
-                current,
-                includes_credentials,
-                report,
-            }),
-            Handler::Engine(phase, undo, mounted) => {
-                let mount = &mounted.mount;
-                let deletions = if *phase == Phase::Keys { reader.deletions(row, target.before)? } else { Vec::new() };
-                let mut views =
-                    deletions.into_iter().map(|stamp| history.begin_before(current, stamp, rows)).collect::<Result<Vec<_>, _>>()?;
-                let deleted = views.iter_mut().map(|txn| txn.storage(&mount.id, mount.scope, local)).collect();
-                let [former, latest, current] = [former, latest, current].map(|txn| txn.storage(&mount.id, mount.scope, local));
-                let name = engine_row_kind(rows, &row.path).map_or("", |(_, name)| name);
-                let row = &row.path[history_keys::partition(&row.path).len()..];
-                undo(&mut Undo { call, mount, row, name, time, former, latest, deleted, current, includes_credentials, report })
-            }
-            Handler::None => Ok(UndoOutcome::Unchanged),
-        }
+    /// Returns the entry of `include_credentials` that names the object.
+    fn named_credential<'o>(&self, object: &'o Object) -> Option<&'o String> {
+        [&object.path].into_iter().chain(&object.name_path).find(|path| self.options.include_credentials.contains(*path))
     }
 
     fn relative<'p>(&self, path: &'p str) -> &'p str {

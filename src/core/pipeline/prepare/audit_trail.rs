@@ -6,7 +6,7 @@
 //! The trail collects the details of a request on its way through the pipeline, so that the record of a rejection has all of them.
 
 use std::pin::pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use serde_json::{Map, Value};
 
@@ -26,6 +26,9 @@ use coffer_audit::{AuditWrapInfo, Event, IssuedToken, Phase, PolicyDecision, Rec
 use coffer_pool::holding_slot;
 use coffer_sdk::{AuthInfo, Caller, EngineError, MountClass, Operation, Route};
 use coffer_types::{Namespace, Secret, Timestamp};
+
+/// The fields in which an undo reports its writes. They are as readable as the path of any other write.
+static OBJECT_FIELDS: LazyLock<Vec<String>> = LazyLock::new(|| ["path", "name_path", "action"].map(str::to_owned).into());
 
 /// Details of a request, and which records were written.
 pub struct AuditTrail<'r> {
@@ -253,6 +256,7 @@ impl<'r> AuditTrail<'r> {
             return Ok(());
         }
         let version = self.mounted.as_deref().map(running_version).unwrap_or_default();
+        let names_objects = self.route.is_some_and(|route| route.spans_mounts);
         let mount = self.mounted.as_ref().map(|mounted| RequestMount {
             mount_point: &mounted.mount.path,
             mount_type: &mounted.row.kind,
@@ -263,7 +267,7 @@ impl<'r> AuditTrail<'r> {
             },
             running_version: &version,
             plain_request_keys: mounted.row.config.list("audit_non_hmac_request_keys"),
-            plain_response_keys: mounted.row.config.list("audit_non_hmac_response_keys"),
+            plain_response_keys: if names_objects { &OBJECT_FIELDS } else { mounted.row.config.list("audit_non_hmac_response_keys") },
         });
         let namespaces = self.auditor.context.namespaces().unwrap_or_default();
         let event = Event {

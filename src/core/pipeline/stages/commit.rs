@@ -3,13 +3,13 @@
 use super::Stages;
 use super::retries::{Attempt, Failure};
 use crate::base::row_locks::RowLockGuard;
-use crate::base::{CommitError, RequestError, Response, WriteError, caller_name, portable};
+use crate::base::{CommitError, RequestError, Response, WriteError, author_of, portable};
 use crate::pipeline::prepare::AuthorizedRequest;
-use coffer_barrier::{Author, PORTABLE_ROWS, Txn};
+use coffer_barrier::{PORTABLE_ROWS, Txn};
 use coffer_chaos::failpoint;
 #[cfg(feature = "chaos")]
 use coffer_sdk::CommitFailpoint;
-use coffer_sdk::{Caller, EngineError, Operation};
+use coffer_sdk::{EngineError, Operation};
 use coffer_state_machine::RejectReason;
 use coffer_types::Scope;
 
@@ -85,12 +85,4 @@ fn may_issue_again(request: &AuthorizedRequest<'_>, response: &Response, txn: &T
 
 fn is_of_other_sites(error: &WriteError) -> bool {
     matches!(error, WriteError::Engine(EngineError::Unavailable(_)) | WriteError::Refused(_) | WriteError::Commit(CommitError::Unknown))
-}
-
-fn author_of(caller: &Caller) -> Author {
-    Author {
-        accessor: caller.accessor.as_ref().map(|accessor| accessor.as_str().to_owned()).unwrap_or_default(),
-        entity_id: caller.entity_id.clone(),
-        display_name: caller_name(caller),
-    }
 }

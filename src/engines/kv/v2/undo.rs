@@ -1,11 +1,12 @@
 //! Undo of secrets, with their settings and erased versions.
 
-use super::record::KeyRecord;
+use super::record::{KeyRecord, Version};
 use super::rollback::{Rollback, newest_value};
 use super::{load, load_config, record_name, save, value_name, version_name};
 use coffer_sdk::EngineError;
 use coffer_sdk::Operation::{Delete, Update};
 use coffer_sdk::undo::{Undo, UndoOutcome, if_retained};
+use coffer_types::Timestamp;
 use coffer_types::limits::BATCH_BYTES_MAX;
 
 /// Size of the earlier versions that return with an erased secret, which is one log entry.
@@ -48,6 +49,7 @@ pub(in crate::kv) fn restore_secret(undo: &mut Undo<'_>) -> Result<UndoOutcome, 
         None => revive(undo)?,
     };
     restore_settings(undo, &mut record, &former);
+    undelete_earlier_versions(undo, &mut record, &former);
     let current_value = newest_value(&mut undo.current, path, &record, now)?;
     let Some(rollback) = Rollback::between(former_value, current_value.as_ref())? else {
         if current.as_ref() == Some(&record) {
@@ -56,6 +58,7 @@ pub(in crate::kv) fn restore_secret(undo: &mut Undo<'_>) -> Result<UndoOutcome, 
         save(&mut undo.current, path, &record);
         return Ok(UndoOutcome::Restored);
     };
+    note_lost_versions(undo, &record, &former);
     match rollback {
         // A secret that was erased and written again has reused its numbers.
         Rollback::Write(_) => record.current = record.current.max(former.current),
@@ -90,9 +93,33 @@ fn revive(undo: &mut Undo<'_>) -> Result<KeyRecord, EngineError> {
         }
     }
     if bytes > VERSION_BYTES_MAX {
-        undo.note("earlier versions are too large to return: read them at a time before the deletion");
+        undo.report.omit("earlier versions are too large to return: read them at a time before the deletion");
     }
     Ok(record)
+}
+
+/// Returns the versions below the newest one that were readable at `time`.
+fn earlier_versions(former: &KeyRecord, time: Timestamp) -> impl Iterator<Item = (&u64, &Version)> {
+    former.versions.range(..former.current).filter(move |(_, version)| version.is_readable(time))
+}
+
+fn undelete_earlier_versions(undo: &mut Undo<'_>, record: &mut KeyRecord, former: &KeyRecord) {
+    for (number, version) in earlier_versions(former, undo.time) {
+        let is_deleted = |current: &&mut Version| current.created_ms == version.created_ms && current.deleted && !current.destroyed;
+        if let Some(current) = record.versions.get_mut(number).filter(is_deleted) {
+            undo.require(Update, &format!("undelete/{}", undo.name));
+            current.clone_from(version);
+        }
+    }
+}
+
+fn note_lost_versions(undo: &mut Undo<'_>, record: &KeyRecord, former: &KeyRecord) {
+    let is_lost =
+        |(number, version): &(&u64, &Version)| record.versions.get(number).is_none_or(|current| current.created_ms != version.created_ms);
+    let lost = Vec::from_iter(earlier_versions(former, undo.time).filter(is_lost).map(|(number, _)| number.to_string()));
+    if !lost.is_empty() {
+        undo.note(format!("later writes have pushed out these versions, which only the history has: {}", lost.join(", ")));
+    }
 }
 
 fn restore_settings(undo: &mut Undo<'_>, record: &mut KeyRecord, former: &KeyRecord) {

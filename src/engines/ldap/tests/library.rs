@@ -105,3 +105,10 @@ async fn a_secondary_forwards_check_outs_to_the_primary() {
     harness.caller.token_key = None;
     assert!(refused(&mut harness, "library/ops/check-out", json!({})).await.contains("checked out at the primary cluster only"));
 }
+
+#[tokio::test]
+async fn a_set_cannot_include_the_account_of_the_mount() {
+    let (mut harness, _directory) = mounted().await;
+    harness.call(Update, "config", json!({ "binddn": ALICE, "bindpass": "known" })).await.unwrap();
+    assert!(refused(&mut harness, "library/ops", json!({ "service_account_names": "bob,alice" })).await.contains("itself logs in with"));
+}

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::super::{fields, unified};
 use coffer_sdk::toolkit::with_fields;
+use coffer_sdk::undo::{Undo, UndoOutcome, restore_row};
 use coffer_sdk::{BarrierError, Call, EngineError, Reply, Storage};
 use coffer_types::Ttl;
 
@@ -143,4 +144,12 @@ pub(in super::super) fn write_config(call: &Call<'_>, storage: &mut Storage<'_>)
         reply = reply.warn(unified::enable(storage, call.now));
     }
     Ok(reply)
+}
+
+pub(in super::super) fn restore_config(undo: &mut Undo<'_>) -> Result<UndoOutcome, EngineError> {
+    if Config::load(&mut undo.former)?.unified_crl && !Config::load(&mut undo.current)?.unified_crl {
+        let notice = unified::enable(&mut undo.current, undo.call.now);
+        undo.note(notice);
+    }
+    restore_row(undo)
 }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use builder::{Content, CrlBuilder};
 use bytes::Bytes;
 use config::length;
-pub(super) use config::{Config, ROW as CONFIG_ROW, read_config, write_config};
+pub(super) use config::{Config, ROW as CONFIG_ROW, read_config, restore_config, write_config};
 use parking_lot::Mutex;
 use published::{CrlVersion, PublishedCrl};
 pub(super) use signed::{resign, sign_entries};

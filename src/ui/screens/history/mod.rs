@@ -65,6 +65,11 @@ impl Selection {
     }
 }
 
+/// Returns the path of a change or an object, by name if it has one.
+fn path_of(object: &Value) -> &str {
+    object["name_path"].as_str().unwrap_or_else(|| text(object, "path"))
+}
+
 fn text<'v>(value: &'v Value, field: &str) -> &'v str {
     value[field].as_str().unwrap_or_default()
 }
@@ -182,7 +187,7 @@ async fn changes(ctx: &PageContext<'_>, mut selection: Selection, may_undo: bool
 fn difference(changes: &[Value]) -> Markup {
     let mut operations: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for change in changes {
-        operations.entry(text(change, "path")).or_default().push(text(change, "operation"));
+        operations.entry(path_of(change)).or_default().push(text(change, "operation"));
     }
     let row = |(path, operations): (&str, Vec<&str>)| {
         let effect = match operations[..] {

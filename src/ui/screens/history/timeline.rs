@@ -97,7 +97,7 @@ fn table(caption: &str, changes: &[&Value], selection: &Selection) -> Markup {
         vec![
             html! { a href=(selection.link("from", time)) title="Begin at this change" { (parts::moment(time)) } },
             html! { (text(change, "operation")) @if change["undo"] == true { " (undo)" } },
-            html! { (text(change, "path")) },
+            html! { (super::path_of(change)) },
         ]
     };
     parts::table(caption, &["Time", "Operation", "Path"], &changes.iter().map(row).collect::<Vec<_>>())

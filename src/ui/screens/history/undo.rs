@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
-use super::{ADDRESS, CALLS_MAX, Selection, UNDO, failure, text};
+use super::{ADDRESS, CALLS_MAX, Selection, UNDO, failure, path_of, text};
 use crate::call::{ApiCall, ApiError};
 use crate::page_context::{NavSection, PageContext, Screen, texts};
 use crate::parts::{self, StatusStyle};
@@ -33,7 +33,6 @@ pub(super) async fn show(ctx: &PageContext<'_>) -> Screen {
         @if is_preview { p.lead { "Nothing is changed yet. Later changes of others are kept." } }
         @if !report.objects.is_empty() { (parts::table("Objects", &["Path", "Result", "Notes"], &report.objects.iter().map(row).collect::<Vec<_>>())) }
         @else if result.is_ok() { (parts::empty("Nothing to undo", "The selected objects have their former state.", None)) }
-        p.faint { "Configurations of engines, static roles, TOTP keys and plugins have no history: see the audit log for their changes." }
         form.actions method="post" action=(ADDRESS) {
             (selection.hidden_fields())
             @if result.is_err() { button.button type="submit" { "Preview what is left" } }
@@ -62,9 +61,10 @@ async fn run(ctx: &PageContext<'_>, path: &str, selection: &Selection, is_previe
 fn row(object: &Value) -> Vec<Markup> {
     let action = text(object, "action");
     let style = match action {
-        "restored" | "deleted" => StatusStyle::Good,
         "failed" => StatusStyle::Bad,
+        _ if object["complete"] == false => StatusStyle::Busy,
+        "restored" | "deleted" => StatusStyle::Good,
         _ => StatusStyle::Plain,
     };
-    vec![html! { (text(object, "path")) }, parts::badge(style, action), html! { (texts(&object["notes"]).join("; ")) }]
+    vec![html! { (path_of(object)) }, parts::badge(style, action), html! { (texts(&object["notes"]).join("; ")) }]
 }

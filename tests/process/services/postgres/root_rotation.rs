@@ -3,6 +3,7 @@
 mod audit;
 mod on_request;
 mod restore;
+mod undo;
 
 use serde_json::{Value, json};
 

@@ -1,47 +1,33 @@
-//! Objects with history. An engine declares their rows, and restores them itself: a copy of former rows would revive what was revoked.
+//! Objects with history. An engine declares its rows, and restores them itself: a copy of former rows would revive what was revoked.
+
+mod restore;
+mod rows;
 
 use std::fmt;
 
 use serde::de::DeserializeOwned;
 
-use super::{BarrierError, Call, EngineError, Mount, Operation, Storage};
+pub use restore::{restore_key, restore_row, restore_settings};
+pub use rows::{Exception, HistoryRows, KEY, PLAIN_ROLE, Phase, RowKind, SETTINGS, find_engine_row, find_row};
+
+use super::{BarrierError, Call, Engine, EngineError, Mount, Operation, Storage};
 use coffer_storage::StorageError;
 use coffer_types::{Secret, Timestamp};
-
-/// Order of an undo: an object may refer to those of earlier phases.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Phase {
-    /// Policies, roles, users and entities.
-    Access,
-    /// Aliases and groups.
-    Membership,
-    /// Cryptographic keys.
-    Keys,
-    /// Secrets and issuers.
-    Data,
-    /// Settings that name other objects.
-    Defaults,
-}
 
 /// Restores one object. Its writes are discarded unless the outcome is a change.
 pub type UndoFn = fn(&mut Undo<'_>) -> Result<UndoOutcome, EngineError>;
 
-/// Kind of rows with history. `F` restores an object.
-#[derive(Clone, Copy, Debug)]
-pub enum RowKind<F = UndoFn> {
-    /// Each row is an object, and is written with every change of that object.
-    Object(Phase, F),
-    /// Parts and indexes of objects.
-    Part,
-    /// Parts that only their object's row refers to. History may drop short-lived ones entirely.
-    Version,
+/// Receives one state of a mount, and reports whether the search has ended.
+pub type StateVisitor<'v> = dyn FnMut(&mut Storage<'_>) -> Result<bool, EngineError> + 'v;
+
+/// The states of a mount since the time that an undo restores.
+pub trait Timeline {
+    /// Visits the present state, and then the state before each change of `row`, the newest first. Skips those that are not retained.
+    ///
+    /// # Errors
+    /// Those of `visitor`.
+    fn visit(&self, row: &str, visitor: &mut StateVisitor<'_>) -> Result<(), EngineError>;
 }
-
-/// Prefixes of the rows with history.
-pub type HistoryRows = &'static [(&'static str, RowKind)];
-
-/// Roles or users that are one row each, without a credential.
-pub const PLAIN_ROLE: RowKind = RowKind::Object(Phase::Access, restore_row);
 
 /// Result of restoring an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,15 +54,37 @@ impl UndoOutcome {
             (Some(_), _) => Self::Restored,
         }
     }
+
+    /// Returns this outcome for a key, which an undo never removes, and doesn't replace if it `is_protected`.
+    #[must_use]
+    pub fn of_key(self, is_protected: bool) -> Self {
+        match self {
+            Self::Deleted => Self::Kept("it is new and may be in use, so an undo doesn't remove it".to_owned()),
+            Self::Restored if is_protected => {
+                Self::Kept("its replacement may be in use: the former one returns only if include_credentials names this path".to_owned())
+            }
+            outcome => outcome,
+        }
+    }
 }
 
 /// Output of an [`UndoFn`] besides its outcome.
 #[derive(Debug, Default)]
 pub struct UndoReport {
-    /// Parts of the object that were not restored.
+    /// Remarks for the operator.
     pub notes: Vec<String>,
+    /// Whether a part of the selected changes stays, which a note names.
+    pub is_partial: bool,
     /// Operations on complete paths that the caller must be allowed, besides those on the object's own path.
     pub permissions: Vec<(Operation, String)>,
+}
+
+impl UndoReport {
+    /// Names a part of the selected changes that stays.
+    pub fn omit(&mut self, text: impl Into<String>) {
+        self.notes.push(text.into());
+        self.is_partial = true;
+    }
 }
 
 /// Input of an [`UndoFn`].
@@ -85,6 +93,8 @@ pub struct Undo<'a> {
     pub call: &'a Call<'a>,
     /// Mount of the object.
     pub mount: &'a Mount,
+    /// Engine of the mount.
+    pub engine: &'a dyn Engine,
     /// Row of the object.
     pub row: &'a str,
     /// The row without its declared prefix.
@@ -97,6 +107,8 @@ pub struct Undo<'a> {
     pub latest: Storage<'a>,
     /// For [`Phase::Keys`], the state before each deletion since `former`, oldest first. Clients may have used each of these keys.
     pub deleted: Vec<Storage<'a>>,
+    /// All states since `former`.
+    pub timeline: &'a dyn Timeline,
     /// The present state, which receives the writes.
     pub current: Storage<'a>,
     /// Whether the operator has named the object, so that its credentials return too.
@@ -120,12 +132,29 @@ impl Undo<'_> {
         Ok((self.former.get_json(self.row)?, self.current.get_json(self.row)?))
     }
 
+    /// Returns the result of `find` for the newest state of `row` that has one.
+    ///
+    /// # Errors
+    /// Those of `find`.
+    pub fn find_last<T>(
+        &self,
+        row: &str,
+        mut find: impl FnMut(&mut Storage<'_>) -> Result<Option<T>, EngineError>,
+    ) -> Result<Option<T>, EngineError> {
+        let mut result = None;
+        self.timeline.visit(row, &mut |storage| {
+            result = find(storage)?;
+            Ok(result.is_some())
+        })?;
+        Ok(result)
+    }
+
     /// Requires the caller's permission for a path below the mount.
     pub fn require(&mut self, operation: Operation, path: &str) {
         self.report.permissions.push((operation, [&self.mount.path, path].concat()));
     }
 
-    /// Tells the operator of a part that is not restored.
+    /// Adds a remark, such as on what no undo takes back.
     pub fn note(&mut self, text: impl Into<String>) {
         self.report.notes.push(text.into());
     }
@@ -135,23 +164,9 @@ impl Undo<'_> {
         if self.includes_credentials || former == latest {
             return former;
         }
-        self.note(format!("the former {name} returns only if include_credentials names this path"));
+        self.report.omit(format!("the former {name} returns only if include_credentials names this path"));
         latest
     }
-}
-
-/// Restores an object that is one row.
-///
-/// # Errors
-/// If the former value is no longer retained.
-pub fn restore_row(undo: &mut Undo<'_>) -> Result<UndoOutcome, EngineError> {
-    let former = undo.former.get(undo.row)?;
-    let outcome = UndoOutcome::of_values(former.as_ref(), undo.current.get(undo.row)?.as_ref());
-    match former {
-        Some(value) => undo.current.put(undo.row, value),
-        None => undo.current.delete(undo.row),
-    }
-    Ok(outcome)
 }
 
 /// Treats a former value that is no longer retained as absent.
