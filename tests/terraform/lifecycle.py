@@ -1,16 +1,20 @@
 """Runs Terraform through the life of a configuration, and collects the faults of each resource."""
 
 import json
+import shutil
 import subprocess
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-STEPS = ("apply", "plan", "change", "replan", "import", "destroy")
+STEPS = ("apply", "plan", "change", "replan", "import", "destroy", "undo")
 # Address of faults that Terraform reports without a resource, such as a crash of the provider.
 NO_RESOURCE = "terraform.run"
+# Address of the changes that the undo reports as not undone.
+UNDO_COMMAND = "coffer.undo"
 
 
 @dataclass(frozen=True)
@@ -56,14 +60,32 @@ class Lifecycle:
         (provider,) = json.loads(self.output("providers", "schema", "-json"))["provider_schemas"].values()
         return set(provider["resource_schemas"])
 
-    def run(self, import_ids: Mapping[str, str]) -> None:
+    def run(self, import_ids: Mapping[str, str], coffer: str | None) -> None:
+        """`coffer` is the program that undoes the destruction; None for a server without a history."""
         self.apply("apply", changed=False)
         self.fail_unreached("apply", self.addresses)
         self.plan("plan", changed=False)
         self.apply("change", changed=True)
         self.plan("replan", changed=True)
         self.import_all(import_ids)
+        shutil.copy(self.folder / "terraform.tfstate", self.folder / "former.tfstate")
+        start = datetime.now(UTC)
         self.apply("destroy", "-destroy", changed=True)
+        if coffer:
+            self.undo(coffer, start)
+
+    def undo(self, coffer: str, start: datetime) -> None:
+        """Undoes all changes since `start`, and plans with the state of that time."""
+        command = [coffer, "undo", f"-from={start.isoformat(timespec='milliseconds')}", "-format=json"]
+        result = subprocess.run(command, env=self.environment, text=True, capture_output=True, check=False)
+        (self.folder / "coffer-undo.log").write_text(result.stdout + result.stderr)
+        if not result.stdout:
+            self.faults.append(Fault("undo", NO_RESOURCE, result.stderr))
+            return
+        report = json.loads(result.stdout)
+        left = [f"{entry['action']} {entry['path']}: {'; '.join(entry['notes'])}" for entry in report["objects"] if not entry["complete"]]
+        self.faults += [Fault("undo", UNDO_COMMAND, text) for text in left + report["gaps"]]
+        self.plan("undo", "-state=former.tfstate", changed=True)
 
     def terraform(self, step: str, *arguments: str, changed: bool) -> list[dict[str, Any]]:
         """Runs one command, records its errors as faults, and returns its events."""

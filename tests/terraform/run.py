@@ -1,4 +1,4 @@
-"""Applies, changes, imports and destroys resources with Terraform's Vault provider. Start it with scripts/clients.sh."""
+"""Applies, changes, imports and destroys resources with Terraform's Vault provider, and undoes that. Start it with scripts/clients.sh."""
 
 import argparse
 import fnmatch
@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from lifecycle import NO_RESOURCE, STEPS, Fault, Lifecycle
+from lifecycle import NO_RESOURCE, STEPS, UNDO_COMMAND, Fault, Lifecycle
 from services import SERVER, STAND_IN, TOKEN, Services, call
 from stand_in import HOSTS, StandIn
 
@@ -51,20 +51,29 @@ def type_of(address: str) -> str:
     return address.partition(".")[0]
 
 
-def expected_faults(tables: dict[str, Any], modes: set[str], addresses: set[str]) -> list[ExpectedFault]:
+def faults_in(entry: dict[str, Any], not_run: set[str], *, is_known_fault: bool) -> list[ExpectedFault]:
     faults = [
-        ExpectedFault(step, f"{kind}.{name}", subject, table == "known_fault")
-        for table in ("difference", "known_fault")
-        for entry in tables.get(table, [])
-        if entry.get("only", "coffer" if table == "known_fault" else "all") in modes | {"all"}
+        ExpectedFault(step, f"{kind}.{name}", subject, is_known_fault)
         for step in STEPS
         for kind, names in entry.get(step, {}).items()
         for name, subjects in names.items()
         for subject in subjects
     ]
+    # What the undo reports concerns the resources of the same table.
+    left_out = not_run | {UNDO_COMMAND} if any(fault.address in not_run for fault in faults) else not_run
+    return [fault for fault in faults if fault.address not in left_out]
+
+
+def expected_faults(tables: dict[str, Any], modes: set[str], addresses: set[str]) -> list[ExpectedFault]:
     # Entries for resources that no group has stay in the list, and are reported as obsolete.
     not_run = addresses_in(list(GROUPS)) - addresses
-    return [fault for fault in faults if fault.address not in not_run]
+    return [
+        fault
+        for table in ("difference", "known_fault")
+        for entry in tables.get(table, [])
+        if entry.get("only", "coffer" if table == "known_fault" else "all") in modes | {"all"}
+        for fault in faults_in(entry, not_run, is_known_fault=table == "known_fault")
+    ]
 
 
 def coverage_errors(schema: set[str], entries: list[dict[str, Any]]) -> list[str]:
@@ -97,7 +106,7 @@ def report(lifecycle: Lifecycle, expected: list[ExpectedFault], *, has_all_group
             if not any(map(entry.matches, faults)) and (entry.is_known_fault or entry.address not in lifecycle.broken)
         ]
         # A single group can use a type, such as a mount, that only another group changes.
-        if has_all_groups and "change" not in steps and kind not in map(type_of, {NO_RESOURCE, *lifecycle.broken}):
+        if has_all_groups and "change" not in steps and kind not in map(type_of, {NO_RESOURCE, UNDO_COMMAND, *lifecycle.broken}):
             errors.append("change: no resource of this type changed")
         known = [f"known: {entry.step} {entry.address}: {entry.subject}" for entry in entries if entry.is_known_fault]
         result = "FAILED" if errors else "known" if known else "ok"
@@ -173,13 +182,15 @@ def main() -> int:
         services.start_server(server, is_vault=arguments.vault)
 
         client = {"VAULT_ADDR": f"http://127.0.0.1:{SERVER}", "VAULT_TOKEN": TOKEN}
+        if not arguments.vault:
+            call(SERVER, "/v1/sys/config/history", b'{"retention": "72h"}')
         if arguments.namespace:
             call(SERVER, f"/v1/sys/namespaces/{NAMESPACE}", b"{}")
             # A child token that the root token creates in a namespace has only the policy "default".
             client |= {"VAULT_NAMESPACE": NAMESPACE, "TERRAFORM_VAULT_SKIP_CHILD_TOKEN": "true"}
         lifecycle = Lifecycle(folder, environment | client, addresses)
         errors = coverage_errors(lifecycle.resource_types(), expected["not_served"])
-        lifecycle.run(expected["import_ids"])
+        lifecycle.run(expected["import_ids"], None if arguments.vault else arguments.coffer)
 
     modes = {"vault"} if arguments.vault else {"coffer", "namespace"} if arguments.namespace else {"coffer"}
     is_clean = report(lifecycle, expected_faults(expected, modes, addresses), has_all_groups=arguments.has_all_groups)
