@@ -80,6 +80,11 @@ impl ElectionGuard {
         if self.last_request_at.elapsed() < self.lead_timeout { Ok(()) } else { Err("no other voter reaches this one") }
     }
 
+    /// Returns the end that this voter reports to quorum reads, for a log that ends at `stored`. A rollback may have shortened that log.
+    pub fn log_end(&self, stored: LogIdOf<Types>) -> Option<LogIdOf<Types>> {
+        self.committed.max(Some(stored)).filter(|_| self.has_probed)
+    }
+
     /// Checks a vote for a candidate whose log ends at `last`. That may be this voter.
     pub fn check_vote(&self, last: Option<LogIdOf<Types>>) -> Result<(), &'static str> {
         if !self.has_probed {

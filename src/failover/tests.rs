@@ -187,10 +187,13 @@ async fn a_voter_whose_disk_was_rolled_back_elects_no_leader_that_lacks_a_commit
     b.shutdown().await;
     net.add("a", serde_json::from_str(&copy).unwrap());
     let _rolled_back = net.group("a").await;
-    net.cut.lock().clear();
-    for _ in 0..30 {
-        assert!(c.read().await.is_err());
-        tokio::time::sleep(Duration::from_millis(100)).await;
+    // Without its link to `b`, the reader learns of the last commit only from the voter that has lost it.
+    for link in [["a", "c"], ["b", "c"]] {
+        net.cut.lock().remove(&link);
+        for _ in 0..20 {
+            assert!(c.read().await.is_err());
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
     }
 
     let record = serde_json::from_str(&net.disks.lock()["b"]).unwrap();

@@ -251,7 +251,8 @@ impl Group {
 
     fn status(&self) -> VoterStatus {
         let report = self.host.report();
-        VoterStatus { log_end: self.store.log_end(), ..self.detector().status(report, self.store.last_applied()) }
+        let log_end = self.store.log_end().and_then(|stored| self.network.guard.lock().log_end(stored));
+        VoterStatus { log_end, ..self.detector().status(report, self.store.last_applied()) }
     }
 
     fn probe_timeout(&self) -> Duration {
