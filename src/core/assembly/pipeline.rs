@@ -71,6 +71,7 @@ impl Services {
             in_flight: self.in_flight.clone(),
             standby_reads: self.options.standby_reads,
             durations: metrics::histogram!("vault.core.handle_request"),
+            slow_log_interval: Default::default(),
         })
     }
 

@@ -11,9 +11,10 @@ mod slow_requests;
 mod standby;
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::sync::atomic::AtomicU64;
 
 use metrics::Histogram;
+use tokio::time::Instant;
 
 use super::admission::Admission;
 use super::prepare::{Auditor, Preparer, RequestContext};
@@ -43,11 +44,13 @@ pub struct Pipeline {
     pub standby_reads: StandbyReads,
     /// Duration of requests from clients of this cluster, in milliseconds, failed ones included.
     pub durations: Histogram,
+    /// The last interval in which a slow request was logged.
+    pub slow_log_interval: AtomicU64,
 }
 
 prove_sync!(
     Pipeline: context, lifecycle, gate, auditor, preparer, admission, sites, freshness, client_indexes, reporter, stages, in_flight,
-    standby_reads, durations
+    standby_reads, durations, slow_log_interval
 );
 
 impl Pipeline {

@@ -1,6 +1,6 @@
 //! Logs slow requests with the causes of their waits.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::Pipeline;
@@ -10,8 +10,6 @@ use coffer_sdk::Request;
 const SLOW: Duration = Duration::from_secs(1);
 /// An overloaded node logs one request in each interval, and counts all.
 const LOG_INTERVAL_MS: u64 = 100;
-
-static LAST_INTERVAL: AtomicU64 = AtomicU64::new(0);
 
 impl Pipeline {
     /// Logs the mount instead of the path, which may contain a token.
@@ -27,7 +25,7 @@ impl Pipeline {
         metrics::counter!("coffer_slow_requests_total", "cause" => cause).increment(1);
 
         let interval = self.context.now().0 / LOG_INTERVAL_MS;
-        if LAST_INTERVAL.swap(interval, Ordering::Relaxed) == interval {
+        if self.slow_log_interval.swap(interval, Ordering::Relaxed) == interval {
             return;
         }
         let mounted = self.preparer.route(request).ok().and_then(|routed| routed.mounted);
