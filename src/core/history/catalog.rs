@@ -181,11 +181,10 @@ impl<'a> Catalog<'a> {
 
     fn open_disabled(&self, id: &str) -> Result<Option<MountedEngine>, BarrierError> {
         for scope in SCOPES {
-            if let Some(MountTombstone { namespace, path, row }) = self.reader.get_json(&keys::mount_tombstone(scope, id))?
-                && let Some(namespace) = self.namespace(&namespace)?
+            if let Some(tombstone) = self.reader.get_json::<MountTombstone>(&keys::mount_tombstone(scope, id))?
+                && let Some(namespace) = self.namespace(&tombstone.namespace)?
             {
-                let (class, path) = split_class(namespace.relative(&path));
-                return Ok(self.history.mounts.open(scope, &namespace, class, path, row));
+                return Ok(self.history.mounts.open_disabled(scope, &namespace, tombstone));
             }
         }
         Ok(None)

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::built_in::OF_CORE;
-use super::{MountBackend, MountEntry, MountTable, MountedEngine, Router, all_paths, full_path, split_class};
+use super::{MountBackend, MountEntry, MountTable, MountTombstone, MountedEngine, Router, all_paths, full_path, split_class};
 use crate::base::keys;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_plugin::PluginMount;
@@ -120,6 +120,12 @@ impl MountTable {
             }
         }
         Ok(None)
+    }
+
+    /// Opens a disabled mount, to read its retained rows.
+    pub(crate) fn open_disabled(&self, scope: Scope, namespace: &Arc<Namespace>, tombstone: MountTombstone) -> Option<MountedEngine> {
+        let (class, path) = split_class(namespace.relative(&tombstone.path));
+        self.open(scope, namespace, class, path, tombstone.row)
     }
 
     /// Opens the engine of a row. `None`, with an error in the log, if this node doesn't support the type. The row of an external

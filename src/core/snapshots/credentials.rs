@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::Snapshots;
 use crate::base::{WriteError, keys};
-use crate::mounts::{MountTombstone, MountedEngine, all_paths, split_class};
+use crate::mounts::{MountTombstone, MountedEngine, all_paths};
 use coffer_barrier::{Keyring, decrypt_value};
 use coffer_pool::run_blocking;
 use coffer_sdk::EngineError;
@@ -68,15 +68,15 @@ impl Snapshots {
             let key = |row: &String| RowKey::new(mount.scope, format!("{}/{row}", mount.id));
             for credential in stored_credentials(engine, &mut txn.storage(&mount.id, mount.scope, kind.local))? {
                 let job_keys: Vec<RowKey> = credential.job_rows.iter().map(key).collect();
-                let is_in_use = credential.is_irreplaceable && router.by_id(mount.id.as_str()).is_some();
-                present.insert(key(&credential.row), (format!("{}{}", mount.path, credential.row), is_in_use, credential, job_keys));
+                let blocks_removal = credential.is_irreplaceable && router.by_id(mount.id.as_str()).is_some();
+                present.insert(key(&credential.row), (format!("{}{}", mount.path, credential.row), blocks_removal, credential, job_keys));
             }
         }
         let earlier = self.read_rows(upload, present.keys().cloned().collect()).await?;
         let mut newer = NewerCredentials::default();
-        for (key, (path, is_in_use, credential, job_keys)) in present {
+        for (key, (path, blocks_removal, credential, job_keys)) in present {
             let Some(ciphertext) = earlier.get(&key) else {
-                newer.dropped.extend(is_in_use.then_some(path));
+                newer.dropped.extend(blocks_removal.then_some(path));
                 continue;
             };
             let row: Value = serde_json::from_slice(decrypt_value(keyring, &key, ciphertext)?.expose()).unwrap_or_default();
@@ -96,11 +96,10 @@ impl Snapshots {
         let mut mounts = Vec::new();
         for scope in [Scope::Shared, Scope::Local] {
             for key in all_paths(&txn, &keys::mount_tombstones(scope))? {
-                let Some(MountTombstone { namespace, path, row }) = txn.get_json(&key)? else { continue };
-                let deleted = || Arc::new(Namespace { id: namespace.clone(), path: String::new() });
-                let namespace = namespaces.by_id(&namespace).cloned().unwrap_or_else(deleted);
-                let (class, path) = split_class(namespace.relative(&path));
-                mounts.extend(self.mounts.open(scope, &namespace, class, path, row));
+                let Some(tombstone) = txn.get_json::<MountTombstone>(&key)? else { continue };
+                let deleted = || Arc::new(Namespace { id: tombstone.namespace.clone(), path: String::new() });
+                let namespace = namespaces.by_id(&tombstone.namespace).cloned().unwrap_or_else(deleted);
+                mounts.extend(self.mounts.open_disabled(scope, &namespace, tombstone));
             }
         }
         Ok(mounts)

@@ -17,7 +17,7 @@ use coffer_types::{RowKey, Scope};
 /// A value that has lasted this long may be the one to restore, even if the same caller has replaced it.
 const SHORT_LIFETIME: Duration = Duration::from_secs(300);
 
-/// What the changes of one writer have in common.
+/// The identity by which thinning groups changes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Writer {
     /// The entity, or the token without one.
