@@ -164,6 +164,13 @@ groups:
         annotations:
           summary: "{{ $labels.site }} has writes that the primary lacks"
           runbook: docs/runbooks/findings.md#diverged_writes
+      - alert: CofferRootKeyExposed
+        expr: max by (set, site, node) (coffer_health_finding{finding="root_key_exposed"}) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "A compromised site has the root key of {{ $labels.site }}"
+          runbook: docs/runbooks/findings.md#root_key_exposed
       - alert: CofferUnfencedPrimary
         expr: max by (set, site, node) (coffer_health_finding{finding="unfenced_primary"}) == 1
         for: 10m

@@ -134,6 +134,11 @@ impl Keyring {
         Ok(Self { terms, newest, former: Vec::new() })
     }
 
+    /// Reports whether this keyring has each key of `other`, apart from former keys.
+    pub fn contains(&self, other: &Self) -> bool {
+        other.terms.iter().all(|(term, key)| self.terms.get(term) == Some(key))
+    }
+
     /// Returns a copy with the additional keys of `other` as former keys.
     #[must_use]
     pub fn with_former_keys_of(&self, other: &Self) -> Self {

@@ -45,6 +45,7 @@ pub const POINTS: &[Failpoint] = &[
     failing("init-commit.after",      "a new cluster has its rows, the shares are not returned yet"),
     failing("seal-config-write.before", "a rekey has created new shares, nothing is written yet"),
     failing("seal-config-write.after", "a rekey is committed, the new shares are not returned yet"),
+    failing("root-key-prepare.after", "a cluster has received the next root key, but not the keyring that it encrypts"),
     point(  "keyring-write.before",   "a key rotation by an operator is about to be committed"),
     point(  "keyring-write.after",    "the key rotation is committed, without a response yet"),
     point(  "lease-persist.before",   "a request that creates a token or a lease is about to be committed"),

@@ -90,6 +90,10 @@ impl Forward for ForwardService {
         if request.uri == core::health::NODE_REPORT_URI {
             return Ok(Response::new(RawResponse { status: 200, headers: Vec::new(), body: self.node.report().into() }));
         }
+        if request.uri == core::node::seal::NEXT_ROOT_KEY_URI {
+            self.node.receive_next_root_key(&request.body).map_err(Status::failed_precondition)?;
+            return Ok(Response::new(RawResponse { status: 204, ..RawResponse::default() }));
+        }
         if !NODE_ENDPOINTS.contains(&request.uri.as_str()) {
             return Err(Status::permission_denied("only the active node accepts this request"));
         }

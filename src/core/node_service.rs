@@ -17,6 +17,7 @@ use crate::mounts::MountTable;
 use crate::mounts::managed_keys::KeyTest;
 use crate::node::authority::follow_authority;
 use crate::node::identity::NodeIdentity;
+use crate::node::seal::Seal;
 use crate::replication::{AuditTrialResult, PeerNodeService};
 use coffer_crypto::cert::{ClusterCa, PeerCredentials, PeerId};
 use coffer_plugin::PluginFile;
@@ -31,6 +32,7 @@ pub struct NodeService {
     trials: AuditTrials,
     mounts: Arc<MountTable>,
     health: Arc<HealthReporter>,
+    seal: Arc<Seal>,
 }
 
 impl fmt::Debug for NodeService {
@@ -49,6 +51,7 @@ impl NodeService {
             trials: core.audit_trials().clone(),
             mounts: core.mounts().clone(),
             health: core.health_reporter().clone(),
+            seal: core.seal().clone(),
         }
     }
 }
@@ -75,6 +78,10 @@ impl PeerNodeService for NodeService {
 
     fn report(&self) -> Vec<u8> {
         serde_json::to_vec(&self.health.process()).unwrap_or_default()
+    }
+
+    fn receive_next_root_key(&self, encoded: &[u8]) -> Result<(), String> {
+        self.seal.receive_next_root(encoded).map_err(|error| error.to_string())
     }
 
     async fn learn(&self) {

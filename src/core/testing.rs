@@ -133,7 +133,7 @@ impl TestNode {
         let root = RootKey::new(Secret::new(vec![7; 32])).unwrap();
         let caches: Arc<dyn ApplyObserver> = context.caches.clone();
         raft.watch(Arc::downgrade(&caches));
-        context.set_keys(UnsealedKeys { root, keyring: Arc::new(Keyring::first(entropy.as_ref(), start)) });
+        context.set_keys(UnsealedKeys { root, keyring: Arc::new(Keyring::first(entropy.as_ref(), start)), next_root: None });
         #[cfg(test)]
         let node_routes = coffer_http::node_routes();
         // `http` depends on this crate, so its tests and those above pass them.

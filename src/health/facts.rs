@@ -56,6 +56,8 @@ pub struct Site {
     pub closed_reason: Option<String>,
     /// The number of its writes that the primary lacks.
     pub diverged_writes: u64,
+    /// Of a primary: the stolen sites that have the root key.
+    pub compromised_sites: Vec<String>,
     /// The end of a drill that is in progress.
     pub drill_until_ms: Option<u64>,
     /// The settings of the set, as this site has them.

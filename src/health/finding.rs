@@ -108,6 +108,8 @@ kinds! {
     DivergedWrites = "diverged_writes",
     /// A replaced primary may still accept writes.
     UnfencedPrimary = "unfenced_primary",
+    /// A stolen site has the root key.
+    RootKeyExposed = "root_key_exposed",
     /// No site would replace the primary.
     FailoverNotReady = "failover_not_ready",
     /// A node would stay sealed after a restart.

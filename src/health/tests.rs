@@ -86,6 +86,7 @@ fn each_fault_has_its_findings_and_no_others() {
         (|set| set.sites[1].state = SiteState::Fenced, &[Kind::SecondaryDisconnected]),
         (|set| set.sites[1].lag_ms = Some(61_000), &[Kind::ReplicationLag]),
         (|set| set.sites[1].diverged_writes = 1, &[Kind::DivergedWrites]),
+        (|set| set.sites[0].compromised_sites = vec!["ap".into()], &[Kind::RootKeyExposed]),
         (|set| set.sites[0].unfenced_primaries = 1, &[Kind::UnfencedPrimary]),
         (|set| set.sites[1].failover_obstacle = Some("no candidate responds".into()), &[Kind::FailoverNotReady]),
         (|set| process(set).auto_unseal_error = Some("denied".into()), &[Kind::AutoUnsealFailing]),

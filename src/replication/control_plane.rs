@@ -63,7 +63,10 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// Of a secondary: rows that a comparison repairs before all others, in this order.
     fn priority_rows(&self) -> Vec<RowKey>;
     /// Of a secondary: called before `command` is proposed, while the rows that it changes still exist.
-    async fn prepare_apply(&self, command: &Command);
+    ///
+    /// # Errors
+    /// With a text for the status. Then `command` must not be proposed.
+    async fn prepare_apply(&self, command: &Command) -> Result<(), String>;
     /// Of a filtered secondary, which keeps no records: notes the rows of the records that `command` applies after the position `after`.
     async fn journal(&self, after: Position, command: &Command);
     /// Of a secondary: number of writes that its primary lacked and that wait for an operator.

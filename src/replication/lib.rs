@@ -246,7 +246,10 @@ impl ReplicationHandle {
         if self.shared.role().sync() != Some(SyncState::Streaming) {
             return false;
         }
-        services.control.prepare_apply(&command).await;
+        if let Err(reason) = services.control.prepare_apply(&command).await {
+            tracing::warn!(reason, "failed to apply the records of another member");
+            return false;
+        }
         let Ok(ApplyOutcome::Committed(now)) = self.shared.parts.raft.propose(&command).await else { return false };
         let (wal, at) = (now.performance.wal, now.committed_at(WalLog::Performance));
         self.shared.status.of_primary(|primary| primary.freshness.set_local_position_at(wal, at));

@@ -143,7 +143,9 @@ impl ControlPlane for TestRecord {
     fn priority_rows(&self) -> Vec<RowKey> {
         Vec::new()
     }
-    async fn prepare_apply(&self, _: &Command) {}
+    async fn prepare_apply(&self, _: &Command) -> Result<(), String> {
+        Ok(())
+    }
     async fn journal(&self, _: Position, _: &Command) {}
     fn diverged_writes(&self) -> u64 {
         0

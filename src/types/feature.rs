@@ -71,6 +71,8 @@ features! {
     ExtendedSchedules = "time zones and steps in rotation_schedule", KnownNodes;
     /// Mounts and namespaces that can't be deleted.
     DeletionProtection = "deletion protection", KnownNodes;
+    /// A root key that has replaced an earlier one.
+    RootKeyEpochs = "replacement of the root key", KnownNodes;
     /// The settings of `sys/replication/config` are enforced.
     ReplicationConfig = "replication config", AllNodes;
     /// Portable tokens, leases and certificates, and the shared key of batch tokens.

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use coffer::chaos::{FailpointOutcome, hook, unhook};
 use coffer::storage::{RocksOptions, RocksStore};
 use coffer_testkit::cluster::database::{new_user, set_up};
-use coffer_testkit::cluster::{Cluster, Node, Set};
+use coffer_testkit::cluster::{Cluster, Node, Set, performance};
 use coffer_testkit::{Postgres, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -85,10 +85,8 @@ fn ordinary_work_hits_every_failpoint() {
     let limited = limited["auth"]["client_token"].as_str().unwrap();
     assert_eq!(node.get("auth/token/lookup-self", limited).unwrap().0, 200);
     node.put_ok("auth/token/revoke", root, &json!({ "token": limited }));
-    let nonce = node.put_ok("sys/rekey/init", root, &json!({ "secret_shares": 3, "secret_threshold": 2 }))["nonce"].clone();
-    for key in &primary.keys {
-        node.put_ok("sys/rekey/update", root, &json!({ "key": key, "nonce": nonce }));
-    }
+    let (_, verification) = begin_rekey(&primary, "sys/rekey", true);
+    node.put_ok("sys/rekey/verify", root, &verification);
     let mut passed: BTreeSet<String> = [&primary, &secondary].iter().flat_map(|cluster| hit_by(cluster.active())).collect();
 
     let tune = |node: &mut Node| node.configure("storage \"raft\" {", "storage \"raft\" {\n  trailing_logs = 5\n  snapshot_threshold = 20");
@@ -103,21 +101,62 @@ fn ordinary_work_hits_every_failpoint() {
     assert_eq!(missing, [""; 0]);
 }
 
+/// Returns the new share, and the request that verifies it.
+fn begin_rekey(cluster: &Cluster, family: &str, replace_root_key: bool) -> (Vec<String>, Value) {
+    let (node, root) = (cluster.active(), &cluster.root);
+    let request = json!({ "secret_shares": 1, "secret_threshold": 1, "require_verification": true, "replace_root_key": replace_root_key });
+    let nonce = node.put_ok(&format!("{family}/init"), root, &request)["nonce"].clone();
+    let provide = |key: &String| node.put_ok(&format!("{family}/update"), root, &json!({ "key": key, "nonce": nonce }));
+    let issued = cluster.keys.iter().map(provide).find(|response| response["complete"] == true).unwrap();
+    let new_keys: Vec<String> = serde_json::from_value(issued["keys_base64"].clone()).unwrap();
+    let verification = json!({ "key": new_keys[0], "nonce": issued["verification_nonce"] });
+    (new_keys, verification)
+}
+
+#[test]
+fn a_crash_while_the_root_key_is_replaced_leaves_an_auto_unseal_that_works() {
+    for (point, is_at_primary) in
+        [("root-key-prepare.after", true), ("seal-config-write.after", true), ("root-key-prepare.after", false)]
+    {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("unseal.key");
+        std::fs::write(&file, [7; 32]).unwrap();
+        let seal = format!("seal \"static\" {{\n  current_key_id = \"one\"\n  current_key = \"file://{}\"\n}}\nstorage ", file.display());
+        let start = |name| Cluster::start_with(folder.path(), name, 1, |node| node.configure("storage ", &seal));
+        let (mut primary, mut secondary) = (start("primary"), start("secondary"));
+        let root = primary.root.clone();
+        performance::enable_primary(&primary, &json!({}));
+        let tester = performance::activate(primary.active(), &root, &secondary, "secondary");
+        let (_, verification) = begin_rekey(&primary, "sys/rekey-recovery-key", true);
+
+        let crashing = if is_at_primary { &primary } else { &secondary };
+        assert_eq!(crashing.nodes[0].chaos(&format!("failpoint {point} kill")), "ok");
+        let _ = primary.nodes[0].put("sys/rekey-recovery-key/verify", &root, &verification);
+        let crashing = if is_at_primary { &mut primary } else { &mut secondary };
+        wait_until("the node has crashed", TIMEOUT, || crashing.nodes[0].has_exited());
+        crashing.restart(0, &[]);
+
+        primary.active().put_ok("sys/policies/acl/after", &root, &json!({ "policy": "# Written after the crash." }));
+        let has_policy = || secondary.nodes[0].get("sys/policies/acl/after", &tester).is_some_and(|(status, _)| status == 200);
+        wait_until(&format!("the secondary follows after {point}"), TIMEOUT, has_policy);
+    }
+}
+
 /// The old shares are valid until the commit, and the new ones after it.
 #[test]
 fn a_rekey_that_breaks_off_leaves_shares_that_unseal() {
-    for (point, is_committed) in [("seal-config-write.before", false), ("seal-config-write.after", true)] {
+    for (point, replaces_root_key, is_committed) in [
+        ("seal-config-write.before", false, false),
+        ("seal-config-write.after", false, true),
+        ("root-key-prepare.after", true, false),
+        ("seal-config-write.after", true, true),
+    ] {
         let folder = tempfile::tempdir().unwrap();
         let cluster = Cluster::start(folder.path(), "rekey", 1);
         let node = &cluster.nodes[0];
-        let request = json!({ "secret_shares": 1, "secret_threshold": 1, "require_verification": true });
-        let nonce = node.put_ok("sys/rekey/init", &cluster.root, &request)["nonce"].clone();
-        node.put_ok("sys/rekey/update", &cluster.root, &json!({ "key": cluster.keys[0], "nonce": nonce }));
-        let issued = node.put_ok("sys/rekey/update", &cluster.root, &json!({ "key": cluster.keys[1], "nonce": nonce }));
-        let new_keys: Vec<String> = serde_json::from_value(issued["keys_base64"].clone()).unwrap();
+        let (new_keys, verification) = begin_rekey(&cluster, "sys/rekey", replaces_root_key);
 
         assert_eq!(node.chaos(&format!("failpoint {point} error")), "ok");
-        let verification = json!({ "key": new_keys[0], "nonce": issued["verification_nonce"] });
         let (status, response) = node.put("sys/rekey/verify", &cluster.root, &verification).unwrap();
         assert_eq!(status, 500, "{point}: {response}");
         wait_until("the log names the failpoint's error", TIMEOUT, || {

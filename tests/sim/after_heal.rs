@@ -128,7 +128,7 @@ pub async fn check_partial_tuning(world: &Simulation, primary: usize) -> Result<
 pub async fn check_rekey(world: &Simulation, cluster: usize) -> Result<(), String> {
     for numbers in [(3, 2), (1, 1)] {
         let end = now() + RECOVERY_TIMEOUT;
-        while !seal::rekey_to(world, cluster, numbers, None).await {
+        while !seal::rekey_to(world, cluster, numbers, false, None).await {
             if now() > end {
                 return Err(format!("rekeying cluster {cluster} to {numbers:?} shares failed"));
             }

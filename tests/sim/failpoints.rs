@@ -241,7 +241,7 @@ impl FaultRun {
         let triggers: &[Fault] = match point.split_once('.').map_or(point, |(prefix, _)| prefix) {
             "vote-save" => &[Fault::Transfer],
             "keyring-write" => &[Fault::Rotate],
-            "seal-config-write" => &[Fault::Rekey],
+            "seal-config-write" | "root-key-prepare" => &[Fault::Rekey],
             "generation-write" | "bootstrap-commit" | "wipe" => &[Fault::Roles, Fault::Refill, Fault::Revoke],
             _ => &[],
         };

@@ -201,22 +201,22 @@ async fn generate_root_token(world: &Simulation, host: HostId, shares: &[String]
     Err(last)
 }
 
-/// Replaces the key shares of a cluster's seal. In half of the cases the node crashes shortly before or after that.
+/// Replaces the key shares of a cluster's seal, in half of the cases with the root key. In half of the cases the node crashes shortly before or after that.
 pub async fn rekey(world: &Simulation, cluster: usize, rng: &mut Rng) {
     let numbers = *rng.pick(&[(1, 1), (2, 2), (3, 2)]);
     let crash_after = rng.permille(500).then(|| Duration::from_micros(rng.between(0, 60_000)));
-    rekey_to(world, cluster, numbers, crash_after).await;
+    rekey_to(world, cluster, numbers, rng.permille(500), crash_after).await;
 }
 
 /// Replaces the key shares of a cluster's seal, and verifies the new ones. Returns true if they are in force.
-pub async fn rekey_to(world: &Simulation, cluster: usize, (shares, threshold): (usize, usize), crash_after: Option<Duration>) -> bool {
+pub async fn rekey_to(world: &Simulation, cluster: usize, (shares, threshold): (usize, usize), replace_root_key: bool, crash_after: Option<Duration>) -> bool {
     let Some(host) = active(world, cluster) else { return false };
     let root = world.root(cluster);
     let call = async |method: &str, path: &str, body: Value| match send_request(world, host, method, path, &root, &body).await {
         Ok((200..300, response)) => Some(response),
         _ => None,
     };
-    let request = json!({ "secret_shares": shares, "secret_threshold": threshold, "require_verification": true });
+    let request = json!({ "secret_shares": shares, "secret_threshold": threshold, "require_verification": true, "replace_root_key": replace_root_key });
     let mut done = None;
     for shares in world.seals() {
         // Cancel an earlier attempt.

@@ -77,5 +77,9 @@ fn change_config(_: &KeyringApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply
 
 fn status(api: &KeyringApi, _: &Call<'_>, _: &mut Txn) -> Result<Reply, EngineError> {
     let key = KeyStatus::of(&api.0).map_err(|error| EngineError::Internal(error.to_string()))?;
-    Ok(Reply::json(json!({ "term": key.term.0, "install_time": key.installed.rfc3339(), "encryptions": key.encryptions })))
+    let mut status = json!({ "term": key.term.0, "install_time": key.installed.rfc3339(), "encryptions": key.encryptions });
+    if key.root_key_epoch > 0 {
+        status["root_key_epoch"] = key.root_key_epoch.into();
+    }
+    Ok(Reply::json(status))
 }

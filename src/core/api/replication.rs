@@ -76,7 +76,11 @@ const FORCE_REMOVAL: Field = Field::new(
     "Whether to proceed although synchronous replication relies on the secondary: it is the last of its type, or does not respond.",
 )
 .with_default("false");
-pub(super) const REVOKE: Fields = Fields::Typed(&[&[ID, DRY_RUN, FORCE_REMOVAL]]);
+pub(super) const COMPROMISED: Fields = Fields::Typed(&[&[
+    Field::new("id", FieldType::Text, "Id of the stolen site. Required."),
+    Field::new("force", FieldType::Flag, "Whether to accept an id that this primary has not revoked itself.").with_default("false"),
+]]);
+const REVOKE: Fields = Fields::Typed(&[&[ID, DRY_RUN, FORCE_REMOVAL]]);
 const ENABLE_SECONDARY: Fields = Fields::Typed(&[TO_PRIMARY]);
 const PROMOTE: Fields = Fields::Typed(&[&[
     DRY_RUN,
@@ -230,6 +234,20 @@ static ENDPOINTS: &[Endpoint] = &[
     )
     .fields(REVOKE)
     .failpoint(CommitFailpoint::RevokeWrite),
+    local(
+        "replication/performance/primary/compromised",
+        "Reports a revoked site as stolen: revokes all portable tokens and invitations, and replaces the certificates of all members.",
+        AsyncHandler(|api, call, _| Box::pin(api.replication.shut_out(call))),
+    )
+    .fields(COMPROMISED)
+    .access(Access::Sudo),
+    Endpoint::new(
+        "replication/performance/primary/compromised",
+        &[Read],
+        "Returns the stolen sites that have the root key, and what remains to be replaced.",
+        SyncHandler(|api, _, _| api.replication.read_exposure()),
+    )
+    .access(Access::Sudo),
     local(
         PATHS_FILTER,
         "Sets the paths filter of a secondary: which mounts and namespaces it gets. Shared data that it no longer gets is removed there.",

@@ -36,6 +36,12 @@ const BEGIN_REKEY: Fields = Fields::Open(&[&[
         "Whether the new key shares become valid only after a threshold of them was entered with rekey/verify.",
     )
     .with_default("false"),
+    Field::new(
+        "replace_root_key",
+        FieldType::Flag,
+        "Whether to replace the root key of the set too, which requires verification. Always true after a site was reported as compromised.",
+    )
+    .with_default("false"),
     Field::refused("stored_shares", FieldType::Integer, "Not supported: shares are returned, not stored.").with_default("1"),
     Field::new("nonce", FieldType::Text, "Without effect, as in Vault: the server generates the nonce."),
     Field::new("pgp_keys", FieldType::List, "PGP keys in base64 that encrypt the new key shares, one for each share."),
@@ -315,7 +321,7 @@ impl KeyShareApi {
         bare(self.seal.rekey_status())
     }
     async fn rekey_begin(&self, call: &Call<'_>, target: RekeyTarget) -> Result<Reply, EngineError> {
-        bare(self.seal.rekey_start(&RekeyRequest { target, ..fields(call)? }))
+        bare(self.seal.rekey_start(&RekeyRequest { target, ..fields(call)? }).await)
     }
     async fn rekey_cancel(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
         may_cancel(call, &self.seal.rekey_status().map_err(engine_error)?.nonce)?;

@@ -59,7 +59,7 @@ impl Services {
             Arc::new(AutoFailoverService::new(self.replication.supervisor.clone())),
             Arc::new(cluster_reports(pipeline.reporter.clone(), self.jobs.clone())),
             Arc::new(freshness_checks(pipeline.freshness.clone())),
-            Arc::new(shared_credentials(pipeline.sites.clone(), self.jobs.clone())),
+            Arc::new(shared_credentials(pipeline.sites.clone(), self.tokens.clone(), self.jobs.clone())),
             Arc::new(history_retention(self.history.clone())),
         ]
     }

@@ -32,7 +32,7 @@ use super::node::seal::join::{JoinClient, JoinHandler};
 use super::node::seal::{InitRows, Seal, SealParts};
 use super::replication::dr::operation_token::OperationTokens;
 use super::replication::{
-    Divergence, FeatureUsage, PrimaryCircuitBreaker, PrimaryClient, PrimaryContact, Replication, ReplicationDeps, SyncGate, Upstream,
+    Divergence, FeatureUsage, PrimaryCircuitBreaker, PrimaryClient, PrimaryContact, Replication, ReplicationDeps, SyncGate, Upstream, UpstreamNodes,
 };
 use super::snapshots::auto::{AutoSnapshots, ObjectStorage};
 use super::snapshots::{LoadedSnapshots, Snapshots};
@@ -188,6 +188,16 @@ impl Services {
         let divergence =
             Arc::new(Divergence::new(context.clone(), mounts.clone(), tokens.clone(), upstream.clone(), primary_client.clone()));
         let gate = SyncGate::new(context.clone(), [streams.clone(), dr_streams.clone()]);
+        let seal = Seal::new(SealParts {
+            context: context.clone(),
+            me: deps.me.clone(),
+            identity: deps.identity,
+            cluster_name: options.cluster_name.clone(),
+            first_rows: first_rows.clone(),
+            join_client: deps.join_client,
+            root_key_client: Arc::new(UpstreamNodes(upstream.clone())),
+            seals: options.seals.clone(),
+        });
         let replication_deps = ReplicationDeps {
             context: context.clone(),
             streams: [streams, dr_streams],
@@ -198,7 +208,8 @@ impl Services {
                 Arc::new(move || audit.health().is_total)
             },
             contacts: [deps.primary_contact, dr_contact],
-            first_rows: first_rows.clone(),
+            seal: seal.clone(),
+            first_rows,
             divergence: divergence.clone(),
             api_addr: options.api_addr.clone(),
             site_addr: options.site_addr.clone(),
@@ -210,15 +221,6 @@ impl Services {
             feature_usage: FeatureUsage::new(context.clone()),
         };
         let [replication, dr_replication] = replication_deps.assemble();
-        let seal = Seal::new(SealParts {
-            context: context.clone(),
-            me: deps.me,
-            identity: deps.identity,
-            cluster_name: options.cluster_name.clone(),
-            first_rows,
-            join_client: deps.join_client,
-            seals: options.seals.clone(),
-        });
         let audit_trials =
             AuditTrials { context: context.clone(), table: audit.clone(), upstream: upstream.clone(), replication: replication.clone() };
         let policies = Arc::new(PolicyStore::new(context.clone()));

@@ -25,11 +25,11 @@ use super::combining::Combiner;
 use super::durability::DurabilityGate;
 use super::namespaces::NamespaceTable;
 use super::prove_sync;
+use super::root_key::UnsealedKeys;
 use super::row_cache::CacheRegistry;
 use super::row_locks::RowLocks;
-use coffer_barrier::{BarrierError, Keyring};
+use coffer_barrier::BarrierError;
 use coffer_crypto::Entropy;
-use coffer_crypto::aead::{AeadKey, DecryptError};
 use coffer_raft as raft;
 use coffer_raft::CommitError;
 use coffer_sdk::EngineError;
@@ -38,7 +38,7 @@ use coffer_sites::PermitError;
 use coffer_state_machine::{RejectReason, WalLog};
 use coffer_storage::StateStore;
 use coffer_types::limits::FAILOVER_WAIT_MAX;
-use coffer_types::{Clock, Scope, Secret, Timestamp};
+use coffer_types::{Clock, Scope, Timestamp};
 
 /// Longest rest of a pause that a write waits for. Clients time out after a minute.
 const PAUSE_WAIT_MAX: Duration = Duration::from_secs(30);
@@ -47,35 +47,6 @@ const PAUSE_WAIT_MAX: Duration = Duration::from_secs(30);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("Vault is sealed")]
 pub struct SealedError;
-
-/// The key that encrypts the keyring.
-#[derive(Clone, Debug)]
-pub struct RootKey {
-    /// Bytes of the key.
-    pub secret: Secret<Vec<u8>>,
-    /// Cipher with the key.
-    pub cipher: AeadKey,
-}
-
-impl RootKey {
-    /// Creates the key from 32 bytes.
-    ///
-    /// # Errors
-    /// If `secret` has another length.
-    pub fn new(secret: Secret<Vec<u8>>) -> Result<Self, DecryptError> {
-        let cipher = AeadKey::new(secret.expose())?;
-        Ok(Self { secret, cipher })
-    }
-}
-
-/// Keys of an unsealed node.
-#[derive(Clone, Debug)]
-pub struct UnsealedKeys {
-    /// Root key: encrypts the keyring.
-    pub root: RootKey,
-    /// Keyring: encrypts values.
-    pub keyring: Arc<Keyring>,
-}
 
 /// Error of a write that failed, or whose outcome is unknown.
 #[derive(Debug, thiserror::Error)]

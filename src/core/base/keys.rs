@@ -190,6 +190,22 @@ pub fn paths_filters() -> KeyPrefix {
 pub fn member_credentials(log: WalLog) -> RowKey {
     RowKey::node(format!("{}credentials", replication(log)))
 }
+/// The certificate that replaces this member's exposed one, until its primary admits it.
+pub fn next_member_credentials() -> RowKey {
+    RowKey::node("sys/replication/performance/next-credentials")
+}
+/// The rows that exist while the set recovers from the theft of a site. A restore keeps them.
+pub fn exposure() -> KeyPrefix {
+    KeyPrefix::new(Scope::Shared, "sys/replication/exposure/")
+}
+/// The stolen sites that have the current root key, and the certificates that they may have.
+pub fn exposed_keys() -> RowKey {
+    RowKey::shared(format!("{}keys", exposure().path))
+}
+/// Exists until all portable tokens are revoked. No site accepts or issues one before that.
+pub fn exposed_tokens() -> RowKey {
+    RowKey::shared(format!("{}tokens", exposure().path))
+}
 /// On a performance primary: the fingerprint of the certificate that the revoked secondary `id` had.
 pub fn revoked_member(id: &str) -> RowKey {
     RowKey::node(format!("{}{id}", revoked_members().path))
@@ -449,6 +465,10 @@ pub fn token_salt() -> RowKey {
 /// The key that batch tokens are encrypted with.
 pub fn batch_token_key() -> RowKey {
     RowKey::local("sys/token/batch-key")
+}
+/// The epoch of the root key in which the token keys of `scope` were generated; absent for the first epoch.
+pub fn token_keys_epoch(scope: Scope) -> RowKey {
+    RowKey::new(scope, "sys/token/keys-epoch")
 }
 /// The key with which all sites of a set decrypt batch tokens.
 pub fn shared_batch_token_key() -> RowKey {

@@ -26,6 +26,7 @@ pub mod portable;
 mod portable_id;
 mod proven_sync;
 mod response;
+mod root_key;
 mod rounds;
 mod row_cache;
 pub mod row_locks;
@@ -41,7 +42,7 @@ pub use coffer_raft::CommitError;
 pub use coffer_sdk::system::{SystemApi, SystemBackend, SystemEndpoint, SystemHandler};
 pub use combining::{Combining, ProposedView};
 pub use context::{
-    ChangeRecorder, NodeContext, RemoteCommit, RootKey, RotationAuditor, SealedError, SiteSet, UnsealedKeys, WriteBlockGuard, WriteError,
+    ChangeRecorder, NodeContext, RemoteCommit, RotationAuditor, SealedError, SiteSet, WriteBlockGuard, WriteError,
 };
 pub use durability::{Durability, DurabilityGate};
 pub use footprint::{Footprint, FootprintState, LogMark, ReadSet};
@@ -52,6 +53,7 @@ pub use node_state::NodeState;
 pub use parsed_rows::ParsedRows;
 pub(crate) use proven_sync::prove_sync;
 pub use response::{AuthInfo, ErrorStatus, RequestError, Response, WrapInfo};
+pub use root_key::{RootKey, UnsealedKeys};
 pub use rounds::Rounds;
 pub use row_cache::{CacheRegistry, DerivedState, RowCache, RowSet};
 pub use row_value::{RowValue, RowVersion, VersionedValue};

@@ -19,7 +19,7 @@ use super::protocol::{PrimaryClient, PrimaryContact, Upstream};
 use super::site::LocalSite;
 use crate::base::NodeContext;
 use crate::mounts::MountTable;
-use crate::node::seal::InitRows;
+use crate::node::seal::{InitRows, Seal};
 use crate::snapshots::Snapshots;
 use coffer_failover::VoterClient;
 use coffer_replication::ReplicationHandle;
@@ -37,6 +37,8 @@ pub struct ReplicationDeps {
     pub voter_client: Arc<dyn VoterClient>,
     /// For both types: publishes the primary's addresses and the credentials for it.
     pub contacts: [watch::Sender<Option<PrimaryContact>>; 2],
+    /// Takes the root key of a primary.
+    pub seal: Arc<Seal>,
     /// The local rows of a new cluster.
     pub first_rows: Arc<dyn InitRows>,
     /// Sets aside writes that the primary lacks.
@@ -136,6 +138,7 @@ impl ReplicationDeps {
             divergence: self.divergence.clone(),
             snapshots: self.snapshots.clone(),
             primary_client: self.primary_client.clone(),
+            seal: self.seal.clone(),
             first_rows: self.first_rows.clone(),
             dev_root_token: OnceLock::new(),
         };

@@ -33,7 +33,7 @@ impl FeatureUsage {
         let usage = Arc::new(Self { ctx, changes: Mutex::default(), changed: Notify::new(), protected: Mutex::default() });
         let settings = [history_keys::config(), keys::replication_config(Scope::Shared), keys::replication_config(Scope::Node)];
         let rows = settings.map(RowSet::from).into_iter().chain(protectable_rows().map(RowSet::from));
-        let rows = rows.chain([RowSet::from(keys::set_snapshots())]);
+        let rows = rows.chain([RowSet::from(keys::set_snapshots()), RowSet::from(keys::root_key())]);
         usage.ctx.caches.register("feature usage", rows, &usage);
         usage
     }
@@ -70,6 +70,7 @@ impl FeatureUsage {
             F::Portable => self.is_portable_in_use(),
             F::DeletionProtection => self.has_protected_rows(),
             F::SetSnapshots => Ok(self.ctx.has_rows(&keys::set_snapshots())?),
+            F::RootKeyEpochs => Ok(self.ctx.keys().map_err(WriteError::from)?.root.epoch() > 0),
             // These store nothing that outlasts their use.
             F::Restore | F::FollowerReads | F::Switchover | F::NodeChecks | F::Drills => Ok(false),
             // Releases that have these don't report them when they join, and the downgrade guard can't tell them from earlier ones.

@@ -66,7 +66,7 @@ pub use peers::PrimaryCircuitBreaker;
 pub use protocol::{
     BootstrapPackage, Distance, FORWARDED_HEADER, FenceError, FileReport, ForwardError, HistoryResponse, Offer, PeerNodeService,
     PortCheckError, PrimaryClient, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse, PromotionAck, PromotionNotice, RawRequest,
-    RawResponse, RequestServer, SecondaryService, SiteState, Upstream,
+    RawResponse, RequestServer, SecondaryService, SiteState, Upstream, UpstreamNodes,
 };
 pub(crate) use protocol::{DrillRequest, HealthScope};
 pub use record::{SuccessorCluster, promotions};

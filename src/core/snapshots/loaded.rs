@@ -185,15 +185,14 @@ fn fill(mut loaded: Loaded, like: &dyn StateStore, held: &UnsealedKeys, source: 
     let summary = summary.map_err(|error| EngineError::Invalid(error.to_string()))?;
     let reader = loaded.store.as_ref().map(|store| store.reader()).ok_or_else(|| EngineError::invalid(CHANGED))?;
     let row = |key| reader.get(&key).map_err(|error| failed(&error));
-    let root = &held.root.cipher;
-    let keyring = row(keys::keyring())?.and_then(|row| Keyring::decrypt(root, &row.value).ok());
-    let keyring = keyring.ok_or_else(|| EngineError::invalid(OTHER_KEYS))?;
-    let is_unchanged = root.decrypt(SEALED_CONTEXT, &summary.sealed).is_ok_and(|digest| digest.expose()[..] == summary.digest);
+    let opened = row(keys::keyring())?.and_then(|row| held.root.open_keyring(&row.value).ok());
+    let (root, keyring) = opened.ok_or_else(|| EngineError::invalid(OTHER_KEYS))?;
+    let is_unchanged = root.cipher.decrypt(SEALED_CONTEXT, &summary.sealed).is_ok_and(|digest| digest.expose()[..] == summary.digest);
     if !is_unchanged {
         return Err(EngineError::invalid(CHANGED));
     }
     let keyring = match row(keys::former_keys())? {
-        Some(former) => keyring.with_former(root, &former.value).map_err(|_| EngineError::invalid(CHANGED))?,
+        Some(former) => root.add_former_keys(&keyring, &former.value).map_err(|_| EngineError::invalid(CHANGED))?,
         None => keyring,
     };
     loaded.keyring = Arc::new(keyring.with_former_keys_of(&held.keyring));

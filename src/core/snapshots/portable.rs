@@ -1,12 +1,14 @@
 //! A restore keeps the present portable rows. Those of the snapshot would revive revoked tokens at all sites, shorten renewed leases, and
-//! lack the leases that were issued since. It also keeps the schedules of the set's snapshots, so that backups continue.
+//! lack the leases that were issued since. It also keeps the schedules of the set's snapshots, so that backups continue, and
+//! never brings back the keys of a stolen site.
 
 use bytes::Bytes;
 
 use super::Snapshots;
-use crate::base::{keys, portable};
+use crate::base::{RootKey, keys, portable};
 use crate::jobs::PagedScan;
-use coffer_barrier::{Keyring, PORTABLE_ROWS, encrypt_value};
+use crate::node::seal::{RekeyTarget, ShareBackup};
+use coffer_barrier::{BarrierError, Keyring, PORTABLE_ROWS, encrypt_value};
 use coffer_sdk::EngineError;
 use coffer_snapshot::{SnapshotMetadata, SnapshotRow, Writer};
 use coffer_state_machine::Op;
@@ -16,7 +18,7 @@ use coffer_types::{Feature, KeyPrefix, RowKey, Scope};
 /// Reports whether the present state replaces this row of a snapshot.
 pub(super) fn is_outdated(key: &RowKey) -> bool {
     let is_portable = key.scope == Scope::Shared && (portable::id_of_row(&key.path).is_some() || *key == keys::shared_batch_token_key());
-    is_portable || keys::set_snapshots().contains(key)
+    is_portable || keys::set_snapshots().contains(key) || keys::exposure().contains(key)
 }
 
 /// Uploads an overlay in chunks.
@@ -55,6 +57,19 @@ impl<'a> OverlayUpload<'a> {
         Ok(())
     }
 
+    async fn keep_seal(&mut self, keyring: &Keyring) -> Result<(), EngineError> {
+        let reader = self.snapshots.ctx.store.reader();
+        for key in [keys::seal_config(), keys::root_key(), keys::keyring()] {
+            let stored = reader.get(&key).map_err(BarrierError::from)?;
+            self.push(key, stored.ok_or_else(|| EngineError::Internal("a row of the seal is missing".to_owned()))?.value).await?;
+        }
+        let backups = [RekeyTarget::Barrier, RekeyTarget::Recovery].map(ShareBackup::row_key);
+        for key in backups.clone() {
+            self.push(key, Bytes::new()).await?;
+        }
+        self.keep([keys::join_key()].into_iter().chain(backups).collect(), keyring).await
+    }
+
     async fn flush(&mut self) -> Result<(), EngineError> {
         let encoded = self.writer.rows(&std::mem::take(&mut self.rows));
         self.row_bytes = 0;
@@ -82,6 +97,10 @@ impl<'a> OverlayUpload<'a> {
 pub(super) struct OverlayPlan {
     /// The keyring after the restore.
     pub keyring: Keyring,
+    /// The root key in force when the restore was planned.
+    pub root: RootKey,
+    /// Whether the present rows of the seal replace those of the snapshot.
+    pub keeps_seal: bool,
     /// See [`is_outdated`].
     pub outdated: Vec<RowKey>,
     /// Rows with the initial counts of lease count quotas. Without them, the leases are counted again.
@@ -95,9 +114,9 @@ impl Snapshots {
     pub(super) async fn upload_overlay(&self, upload: &str, plan: OverlayPlan, credentials: Vec<RowKey>) -> Result<(), EngineError> {
         let mut folders = self.ctx.portable_folders()?;
         folders.extend([PORTABLE_ROWS, &keys::shared_batch_token_key().path].map(|path| KeyPrefix::new(Scope::Shared, path)));
-        folders.push(keys::set_snapshots());
+        folders.extend([keys::set_snapshots(), keys::exposure()]);
         folders.retain(|folder| !matches!(self.ctx.has_rows(folder), Ok(false)));
-        if folders.is_empty() && plan.outdated.is_empty() && credentials.is_empty() {
+        if folders.is_empty() && plan.outdated.is_empty() && credentials.is_empty() && !plan.keeps_seal {
             return Ok(());
         }
         self.ctx.require_of_own_nodes(Feature::Portable).await?;
@@ -110,6 +129,9 @@ impl Snapshots {
             while let Some(page) = scan.next_page().await? {
                 overlay.keep(page, &plan.keyring).await?;
             }
+        }
+        if plan.keeps_seal {
+            overlay.keep_seal(&plan.keyring).await?;
         }
         overlay.keep(credentials, &plan.keyring).await?;
         overlay.finish().await

@@ -36,6 +36,9 @@ const WRONG_KEYS: &str = "could not verify hash file, possibly the snapshot is u
 const CHANGED: &str =
     "the snapshot was changed after it was made, or its seal is damaged; use the snapshot-force API to restore it all the same";
 const OTHER_SHARES: &str = "The unseal keys have changed since this snapshot was created. The keys from that time are valid again.";
+const PRESENT_KEYS: &str = "The root key was replaced after this snapshot was created. The present root key and unseal keys stay valid.";
+const LOST_KEY: &str = "the snapshot has an earlier root key, and an encryption key that a restore or a failover has since removed from the \
+                        set. Secondaries could not decrypt it: restore it in a cluster without replication";
 const SEALED: &str = "The snapshot comes from a cluster with other keys. All nodes are sealed now: unseal them with the unseal keys of that \
                       cluster. The tokens of the snapshot are valid now, and the previous ones are deleted.";
 
@@ -154,6 +157,9 @@ impl Snapshots {
     async fn keep_present_rows(&self, id: &str, plan: &mut Plan, is_forced: bool) -> Result<Vec<RwLockWriteGuard<'_, ()>>, EngineError> {
         let Some(overlay) = plan.overlay.take() else { return Ok(Vec::new()) };
         let rotation_guard = self.ctx.rotations.write().await;
+        if self.ctx.keys().map_err(|sealed| unavailable(&sealed))?.root != overlay.root {
+            return Err(unavailable(&"the root key was replaced during the upload, and nothing has changed: restore the snapshot again"));
+        }
         let credentials = self.newer_credentials(id, &overlay.keyring).await?;
         if !is_forced {
             credentials.check_none_dropped()?;
@@ -223,8 +229,11 @@ impl Snapshots {
         let uploaded = ChunkReader::new(self.ctx.store.reader(), id);
         let found = run_blocking(move || look_through(uploaded)).await.map_err(|error| EngineError::Internal(error.to_string()))??;
         let held = self.ctx.keys().map_err(|sealed| unavailable(&sealed))?;
-        if let Ok(keyring) = Keyring::decrypt(&held.root.cipher, &found.keyring) {
-            return self.plan_for_same_keys(&held, keyring, &found, is_forced);
+        if let Ok((root, keyring)) = held.root.open_keyring(&found.keyring) {
+            if !is_forced {
+                found.check_unchanged(&root)?;
+            }
+            return self.plan_for_same_keys(&held, &root, &keyring, &found);
         }
         match self.root_key_by_unsealer(&found).await {
             Some(root) => self.plan_for_same_unsealer(&root, &found, is_forced).await,
@@ -236,7 +245,7 @@ impl Snapshots {
     /// Returns the root key of the snapshot, if the configured unsealer decrypts it.
     async fn root_key_by_unsealer(&self, found: &SnapshotContents) -> Option<RootKey> {
         let row = found.auto_seal.as_ref().filter(|_| self.seals.current.is_auto())?;
-        let opened = self.seals.open_snapshot(row).await;
+        let opened = self.seals.open_snapshot(row, &found.keyring).await;
         opened.inspect_err(|reason| tracing::warn!(reason, "the seal of this cluster does not open the snapshot")).ok()
     }
 
@@ -254,35 +263,40 @@ impl Snapshots {
         Ok(Plan { warnings: vec![AUTO_UNSEALED.to_owned()], ..plan })
     }
 
-    /// Keeps the cluster's own rows, and the keys that encrypt them.
+    /// Keeps the cluster's own rows, and the keys that encrypt them. `root` and `keyring` are those of the snapshot. If they are of an
+    /// earlier epoch, a stolen site may have them, so the cluster keeps its present seal.
     fn plan_for_same_keys(
         &self,
         held: &UnsealedKeys,
-        keyring: Keyring,
+        root: &RootKey,
+        keyring: &Keyring,
         found: &SnapshotContents,
-        is_forced: bool,
     ) -> Result<Plan, EngineError> {
-        let root = &held.root.cipher;
-        if !is_forced {
-            found.check_unchanged(&held.root)?;
+        let keeps_seal = *root != held.root;
+        if keeps_seal && self.ctx.store.role().is_primary() && !held.keyring.contains(keyring) {
+            return Err(EngineError::invalid(LOST_KEY));
         }
         let damaged =
             |error: coffer_barrier::KeyringError| EngineError::Invalid(format!("the snapshot's former keys cannot be read: {error}"));
         let restored = match &found.former_keys {
-            Some(former) => keyring.with_former(root, former).map_err(damaged)?,
-            None => keyring,
+            Some(former) => root.add_former_keys(keyring, former).map_err(damaged)?,
+            None => keyring.clone(),
         };
-        let all = held.keyring.with_former_keys_of(&restored).encrypt_with_former_keys(root, self.ctx.entropy.as_ref());
+        let all = held.keyring.with_former_keys_of(&restored);
+        let former_keys = held.former_keys_row(&all, self.ctx.entropy.as_ref());
         let before = self.ctx.store.get(&keys::root_key()).map_err(BarrierError::from)?;
         let is_rekeyed = before.is_none_or(|stored| stored.value != found.root_key);
+        let warning = if keeps_seal { Some(PRESENT_KEYS) } else { is_rekeyed.then_some(OTHER_SHARES) };
         let counted = self.ctx.store.key_uses();
         let uses = uses_of(&found.summary).map(|used| KeyUse { values: used.values.max(counted.of(used.term)), ..used });
         Ok(Plan {
-            ops: vec![Op::Put { key: keys::former_keys(), value: all.into() }],
+            ops: vec![Op::Put { key: keys::former_keys(), value: former_keys.into() }],
             uses: uses.collect(),
-            warnings: Vec::from_iter(is_rekeyed.then(|| OTHER_SHARES.to_owned())),
+            warnings: Vec::from_iter(warning.map(str::to_owned)),
             overlay: Some(OverlayPlan {
-                keyring: restored,
+                keyring: if keeps_seal { all } else { restored },
+                root: held.root.clone(),
+                keeps_seal,
                 outdated: found.outdated.clone(),
                 lease_counts: found.lease_counts.clone(),
                 mounts: found.mounts.clone(),

@@ -65,10 +65,12 @@ impl KeyRows {
         self.0.get(key).ok_or(VerifyError::Damaged("its keys are missing"))
     }
 
-    fn keyring(&self, root: &RootKey) -> Result<Keyring, VerifyError> {
-        let keyring = Keyring::decrypt(&root.cipher, self.get(&keys::keyring())?).map_err(|_| VerifyError::OtherKeys)?;
-        let Some(former) = self.0.get(&keys::former_keys()) else { return Ok(keyring) };
-        keyring.with_former(&root.cipher, former).map_err(|_| VerifyError::Damaged("its former keys can't be decrypted"))
+    /// Returns the keys of the snapshot, which may be of an earlier epoch than `newest`.
+    fn open(&self, newest: &RootKey) -> Result<(RootKey, Keyring), VerifyError> {
+        let (root, keyring) = newest.open_keyring(self.get(&keys::keyring())?).map_err(|_| VerifyError::OtherKeys)?;
+        let Some(former) = self.0.get(&keys::former_keys()) else { return Ok((root, keyring)) };
+        let keyring = root.add_former_keys(&keyring, former).map_err(|_| VerifyError::Damaged("its former keys can't be decrypted"))?;
+        Ok((root, keyring))
     }
 }
 
@@ -100,7 +102,7 @@ pub(crate) fn verify(source: impl Read, root: &RootKey, keyring: &Keyring) -> Re
         }
         Ok(())
     })?;
-    let own_keyring = key_rows.keyring(root)?;
+    let (root, own_keyring) = key_rows.open(root)?;
     key_rows.get(&keys::seal_config())?;
     key_rows.get(&keys::root_key())?;
     if !root.cipher.decrypt(SEALED_CONTEXT, &summary.sealed).is_ok_and(|digest| digest.expose()[..] == summary.digest) {
@@ -136,5 +138,6 @@ pub fn verify_with_shares<R: Read>(
     }
     let shares = shares(threshold).map_err(VerifyError::Shares)?;
     let root = root_key_of_shares(&shares, key_rows.get(&keys::root_key())?).map_err(VerifyError::Shares)?;
-    verify(open()?, &root, &key_rows.keyring(&root)?)
+    let (root, keyring) = key_rows.open(&root)?;
+    verify(open()?, &root, &keyring)
 }

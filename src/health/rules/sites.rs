@@ -139,6 +139,10 @@ fn check_link(set: &Set, site: &Site, findings: &mut Findings) {
         let message = format!("The data of {id} is {} old.", roughly(lag));
         findings.add(Kind::ReplicationLag, Warning, subject, message, "Check its link and its disks: `coffer replication lag`.");
     }
+    if !site.compromised_sites.is_empty() {
+        let message = format!("A compromised site has the root key: {}.", site.compromised_sites.join(", "));
+        findings.add(Kind::RootKeyExposed, Critical, subject, message, "Replace it: `coffer operator rekey -init -verify`.");
+    }
     if site.diverged_writes > 0 {
         let message = format!("{id} has writes that the primary lacks: {}.", site.diverged_writes);
         findings.add(Kind::DivergedWrites, Warning, subject, message, "Hand them over or discard them, as the runbook shows.");

@@ -34,7 +34,7 @@ const STALE_MAX: Duration = Duration::from_secs(3);
 /// Maximum number of audit devices that are tested at the same time. The primary's operator is notified of others.
 const TRIALS_MAX: usize = 8;
 
-type Proposal = BoxFuture<'static, Result<ApplyOutcome, CommitError>>;
+type Proposal = BoxFuture<'static, ApplyEvent>;
 
 /// One stream from the primary, with its state machine.
 pub(crate) struct ApplySession<'s> {
@@ -123,9 +123,9 @@ impl<'s> ApplySession<'s> {
                     }
                     None
                 }
-                Some(settled) = OptionFuture::from(self.proposal.as_mut()) => {
+                Some(outcome) = OptionFuture::from(self.proposal.as_mut()) => {
                     self.proposal = None;
-                    Some(settle(settled, self.parts().log))
+                    Some(outcome)
                 }
                 Some(report) = self.trials.next() => {
                     let heartbeat = self.heartbeat(report);
@@ -221,11 +221,14 @@ impl<'s> ApplySession<'s> {
     fn propose(&mut self, command: Command) {
         let (raft, control) = (self.parts().raft.clone(), self.services.control.clone());
         let after = Some(self.shared.position()).filter(|after| after.is_filtered() && self.applier.phase() == Phase::Streaming);
+        let log = self.parts().log;
         self.proposal = Some(Box::pin(async move {
-            control.prepare_apply(&command).await;
+            if let Err(reason) = control.prepare_apply(&command).await {
+                return ApplyEvent::ProposalFailed(reason);
+            }
             // Both entries are committed together.
             let journal = OptionFuture::from(after.map(|after| control.journal(after, &command)));
-            futures::future::join(journal, raft.propose(&command)).await.1
+            settle(futures::future::join(journal, raft.propose(&command)).await.1, log)
         }));
     }
 

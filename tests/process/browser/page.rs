@@ -81,7 +81,8 @@ fn the_replication_guide_works_in_a_browser() {
     browser.sees("The call itself wipes all that this cluster holds: 1 secrets engines");
     browser.is_accessible();
     browser.press("Wipe this site and follow the primary");
-    wait_until("the secondary serves", Duration::from_secs(60), || secondary.health() == 200);
+    browser.sees("This site is a performance secondary now");
+    coffer_testkit::cluster::performance::wait_for_streaming(&secondary);
 
     // Last step of the guide.
     sign_in(&browser, &secondary, "tester");

@@ -56,6 +56,7 @@ mod recovery;
 mod replication_set;
 mod roles;
 mod rollback;
+mod root_key;
 mod runbooks;
 mod seal;
 mod self_init;

@@ -296,4 +296,34 @@ mod alone {
         assert!([0, 2].iter().all(|former| !remains.contains(&operator.machines[*former].address)), "{remains}");
         assert!(!remains.contains("replaced_primaries"), "{remains}");
     }
+
+    #[test]
+    fn a_stolen_site_is_shut_out_as_in_the_runbook() {
+        let operator = Operator::with_first_node(4, "");
+        operator.run("coffer site invite us $m1 >us; join $m1 us; coffer site invite ap $m2 >ap; join $m2 ap");
+        operator.run("coffer site protect; login; coffer secrets enable -path=app kv; coffer site invite sa $m3 >sa");
+        operator.run("login -address=$m2 -token-only >stolen-token");
+        let use_stolen_token = "VAULT_TOKEN=$(tail -n 1 stolen-token) coffer token lookup -address=$m1";
+        operator.run(use_stolen_token);
+        operator.fails("coffer site remove -compromised nowhere", "has revoked no site");
+        operator.prints("coffer site remove -compromised -dry-run ap", "dry run … app/: all secrets");
+
+        let runbook = page_blocks("runbooks/stolen-site", &[]);
+        operator.prints(&runbook[0], "is shut out. All portable tokens are revoked … app/: all secrets");
+        operator.fails(use_stolen_token, "permission denied");
+        operator.fails("join $m3 sa", "was revoked");
+        operator.eventually("coffer read -address=$m2 sys/replication/performance/status", "was revoked");
+        operator.eventually("login; coffer health", "A compromised site has the root key: ap");
+        operator.prints(&runbook[1], "Replaces Root Key true");
+        operator.prints(
+            r#"coffer operator rekey "$(sed -n 's/^Unseal Key 1: //p' keys)" >new-keys
+               for key in $(sed -n 's/^Key [123]: //p' new-keys); do coffer operator rekey -verify $key; done"#,
+            "The new keys are active",
+        );
+        operator.prints(&runbook[2], "\"root_key_exposed\": false");
+        operator.eventually("coffer kv put app/new v=later; coffer kv get -address=$m1 -field=v app/new", "later");
+        operator.eventually("coffer read -address=$m1 -field=root_key_epoch sys/key-status", "1");
+        assert!(!operator.attempt("coffer health").1.contains("compromised"));
+        assert_eq!(operator.run("coffer read -address=$m0 -field=generation sys/replication/performance/status").trim(), "1");
+    }
 }

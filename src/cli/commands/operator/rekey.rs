@@ -19,6 +19,7 @@ pub const COMMANDS: &[Command] = &[Command {
         "operator rekey",
         "operator rekey -status",
         "operator rekey -target=recovery -init",
+        "operator rekey -init -verify -replace-root-key",
     ],
     flags: &[
         Flag::switch("init", "Begin."),
@@ -30,6 +31,7 @@ pub const COMMANDS: &[Command] = &[Command {
         Flag::text("nonce", "Nonce of the running rekey."),
         Flag::text("target", "barrier (unseal keys) or recovery (recovery keys of an auto-unseal). Default: barrier."),
         Flag::list("pgp-keys", "Files with the PGP keys to encrypt the shares with."),
+        Flag::switch("replace-root-key", "With -init and -verify: replace the root key of all sites too."),
         Flag::switch("backup", "Store the encrypted shares on the server."),
         Flag::switch("backup-retrieve", "Print the stored shares."),
         Flag::switch("backup-delete", "Delete the stored shares."),
@@ -45,6 +47,9 @@ fn rekey(run: &mut Invocation) -> Outcome {
         "recovery" | "hsm" => true,
         other => return Err(Failure::local(format!("Unknown target: {other}"))),
     };
+    if run.is("replace-root-key") && !run.is("init") {
+        return Err(Failure::local("-replace-root-key requires -init"));
+    }
     let family = if is_recovery { "sys/rekey-recovery-key" } else { "sys/rekey" };
     let backup = if is_recovery { "sys/rekey/recovery-key-backup" } else { "sys/rekey/backup" };
     let part = if run.is("verify") { "verify" } else { "init" };
@@ -83,8 +88,15 @@ fn init(run: &mut Invocation, family: &str) -> Outcome {
         "backup": run.is("backup"),
         "require_verification": run.is("verify"),
     });
-    let started = run.run_call(&ApiCall::put(format!("{family}/init"), body), "Error initializing rekey");
-    let status = started.map_err(|error| super::with_access_hint(error, "rekey"))?.unwrap_or_default();
+    let path = format!("{family}/init");
+    let replaces_root_key = run.is("replace-root-key");
+    let call = ApiCall::put(&path, body).with_some("replace_root_key", replaces_root_key.then_some(true));
+    let status = run.run_call(&call, "Error initializing rekey").map_err(|error| super::with_access_hint(error, "rekey"))?.unwrap_or_default();
+    if replaces_root_key && !status.contains_key("replaces_root_key") {
+        let cancel = ApiCall::delete(path).with_some("nonce", status.get("nonce").and_then(Value::as_str));
+        run.run_action(&cancel, "Error canceling rekey")?;
+        return Err(Failure::remote("This server can't replace its root key: upgrade it first"));
+    }
     if !run.is_structured() && run.parsed.list("pgp-keys").is_empty() {
         run.warn("WARNING! Without -pgp-keys, the user who provides the last current share receives all new shares in plain text.\n");
         if !run.is("verify") {
@@ -206,6 +218,9 @@ fn rows(status: &Map<String, Value>) -> Vec<(String, String)> {
         rows.push(("New Threshold", text("t")));
         if status.contains_key("verification_required") {
             rows.push(("Verification Required", text("verification_required")));
+        }
+        if is_on("replaces_root_key") {
+            rows.push(("Replaces Root Key", text("replaces_root_key")));
         }
         if !text("verification_nonce").is_empty() {
             rows.push(("Verification Nonce", text("verification_nonce")));

@@ -29,10 +29,17 @@ pub struct LiveSites(pub BTreeMap<String, LiveSite>);
 impl LiveSites {
     /// Queries all addresses. The first node that belongs to a set selects the set.
     pub fn find(client: &Client) -> Result<Self, Failure> {
+        Self::find_without(client, &[])
+    }
+
+    /// As [`Self::find`], but never calls the `untrusted` addresses.
+    pub fn find_without(client: &Client, untrusted: &[String]) -> Result<Self, Failure> {
         if client.explains() {
             return Err(Failure::local("This command makes several calls, so it cannot print one"));
         }
-        let configured = Vec::from_iter(client.connection().sites.configured().iter().map(|site| client.at_site(site)));
+        let is_trusted = |address: &str| !untrusted.iter().any(|url| url == address);
+        let mut configured = Vec::from_iter(client.connection().sites.configured().iter().map(|site| client.at_site(site)));
+        configured.retain(|node| is_trusted(node.address()));
         let mut sites = Self(BTreeMap::new());
         let errors = sites.query(&configured);
         if sites.0.is_empty() {
@@ -44,7 +51,7 @@ impl LiveSites {
             let Some((id, address)) = member["id"].as_str().zip(member["api_address"].as_str()) else { continue };
             // The token must not leave TLS.
             let is_safe = address.starts_with("https://") || client.address().starts_with("http://");
-            if is_safe && !sites.0.contains_key(id) && configured.iter().all(|queried| queried.address() != address) {
+            if is_safe && is_trusted(address) && !sites.0.contains_key(id) && configured.iter().all(|queried| queried.address() != address) {
                 others.extend(client.at_address("api_address", address).ok().map(|client| (address.to_owned(), client)));
             }
         }

@@ -1,5 +1,6 @@
 //! `site`: operates the sites of a set. Not in Vault's client.
 
+mod compromised;
 mod invite;
 mod live_sites;
 mod protect;
@@ -74,10 +75,14 @@ pub const COMMANDS: &[Command] = &[
     },
     Command {
         name: "site remove",
-        summary: "Remove a secondary or a lost site from the set",
+        summary: "Remove a secondary, or a lost or stolen site, from the set",
         arguments: "SITE",
-        examples: &["site remove -dry-run ap", "site remove -force ap"],
-        flags: &[FORCE, DRY_RUN],
+        examples: &["site remove -dry-run ap", "site remove -force ap", "site remove -compromised ap"],
+        flags: &[
+            FORCE,
+            Flag::switch("compromised", "The site was stolen: also revoke all portable tokens, and replace the certificates of all sites."),
+            DRY_RUN,
+        ],
         prints: OutputKind::Format,
         run: remove::remove,
     },

@@ -22,7 +22,7 @@ const TOO_FEW_VOTERS: &str = "Automatic failover needs";
 const NOT_REPLACED: &str = "no replaced primary has the address";
 
 /// A removal whose checks have passed.
-struct Removal<'a> {
+pub(super) struct Removal<'a> {
     id: &'a str,
     sites: &'a LiveSites,
     primary: &'a LiveSite,
@@ -31,15 +31,18 @@ struct Removal<'a> {
     is_forced: bool,
     /// URLs of the site's cluster ports.
     cluster_urls: BTreeSet<String>,
-    warnings: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 pub(super) fn remove(run: &mut Invocation) -> Outcome {
     run.expect_args(1, 1)?;
+    if run.is("compromised") {
+        return super::compromised::run(run);
+    }
     let sites = LiveSites::find(&run.client()?)?;
     let (id, is_dry_run) = (run.arg(0), run.is("dry-run"));
     let folder = SetFolder::locate()?;
-    let removal = Removal::plan(run, &sites, &folder, id)?;
+    let removal = Removal::plan(&sites, &folder, id, run.is("force"))?;
     if let Some(warning) = removal.warnings.iter().find(|warning| warning.contains(TOO_FEW_VOTERS)) {
         return Err(Failure::remote(format!("Nothing was changed. Without {id:?}: {warning}\nFor a lost site, use `site replace`.")));
     }
@@ -68,7 +71,7 @@ pub(super) fn replace(run: &mut Invocation) -> Outcome {
             "The site {id:?} responds. Nothing was changed. To replace it anyway, stop all its nodes first."
         )));
     }
-    let removal = Removal::plan(run, &sites, &SetFolder::locate()?, id)?;
+    let removal = Removal::plan(&sites, &SetFolder::locate()?, id, run.is("force"))?;
     for warning in removal.warnings.iter().filter(|warning| !warning.contains(TOO_FEW_VOTERS)) {
         run.warn(&format!("WARNING! {warning}"));
     }
@@ -81,7 +84,7 @@ pub(super) fn replace(run: &mut Invocation) -> Outcome {
 }
 
 impl<'a> Removal<'a> {
-    fn plan(run: &Invocation, sites: &'a LiveSites, folder: &SetFolder, id: &'a str) -> Result<Self, Failure> {
+    pub fn plan(sites: &'a LiveSites, folder: &SetFolder, id: &'a str, is_forced: bool) -> Result<Self, Failure> {
         let (primary_id, primary) = sites.primary()?;
         if primary_id == id {
             return Err(Failure::remote(format!("The site {id:?} is the primary. Move that role with `replication switchover` first.")));
@@ -97,7 +100,6 @@ impl<'a> Removal<'a> {
         if !is_admitted && !is_invited && cluster_urls.is_empty() {
             return Err(Failure::remote(format!("The set has no site {id:?}. Its secondaries are: {}", secondaries.join(", "))));
         }
-        let is_forced = run.is("force");
         if primary.member(id).is_some() && !sites.0.contains_key(id) && !is_forced {
             return Err(Failure::remote(format!(
                 "The site {id:?} does not respond. If it is only cut off, it could accept writes of its own after the removal. Nothing was \
@@ -119,7 +121,7 @@ impl<'a> Removal<'a> {
     }
 
     /// Revokes the site and its invitation. If it was a primary, stops the notices that it was replaced.
-    fn execute(&self, run: &Invocation) -> Result<(), Failure> {
+    pub fn execute(&self, run: &Invocation) -> Result<(), Failure> {
         if self.is_admitted {
             self.revoke(false)?;
         }
@@ -154,7 +156,7 @@ impl<'a> Removal<'a> {
     }
 
     /// Deletes the settings that name the site. A replacement keeps them: above all, it must not get more than the paths filter allows.
-    fn delete_settings(&self) -> Result<(), Failure> {
+    pub fn delete_settings(&self) -> Result<(), Failure> {
         if !self.primary.status["paths_filters"][self.id].is_null() {
             self.primary.call(FAILED, ApiCall::delete(format!("sys/replication/performance/primary/paths-filter/{}", self.id)))?;
         }

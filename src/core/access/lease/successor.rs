@@ -186,6 +186,12 @@ mod tests {
         fn has_left(&self) -> bool {
             false
         }
+        fn has_exposed_tokens(&self) -> bool {
+            false
+        }
+        async fn check_certificates(&self) -> Result<(), EngineError> {
+            Ok(())
+        }
         fn own_id(&self) -> String {
             (*self.0.lock()).to_owned()
         }

@@ -106,7 +106,7 @@ impl TokenStore {
     fn check_portable(&self, entry: &TokenEntry) -> Result<(), TokenError> {
         let sites = self.ctx.sites().map_err(|_| SealedError)?;
         // Root tokens are local, so another site has forged a portable one.
-        if entry.is_root() || sites.has_left() {
+        if entry.is_root() || sites.has_left() || sites.has_exposed_tokens() {
             return Err(TokenError::Unknown);
         }
         sites.staleness().map_or(Ok(()), |reason| Err(TokenError::Stale(reason)))

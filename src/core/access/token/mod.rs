@@ -15,6 +15,7 @@ mod client_id;
 pub(crate) mod create;
 pub(crate) mod entry;
 mod error;
+mod exposure;
 mod former;
 pub(crate) mod id;
 pub(crate) mod identify;

@@ -36,6 +36,9 @@ pub trait SiteSet: Send + Sync + 'static {
     /// Reports whether this cluster was a secondary, and still has portable rows that belong to its former set.
     fn has_left(&self) -> bool;
 
+    /// Reports whether all portable tokens are being revoked, because a stolen site may have them.
+    fn has_exposed_tokens(&self) -> bool;
+
     /// Of a secondary: the difference between its clock and the primary's.
     fn clock_skew(&self) -> Duration;
 
@@ -50,6 +53,12 @@ pub trait SiteSet: Send + Sync + 'static {
     /// # Errors
     /// With a text for the operator that names the secondary.
     async fn require_of_secondaries(&self, feature: Feature) -> Result<(), EngineError>;
+
+    /// Of a primary: checks that no stolen site could fetch a new root key in the name of a member.
+    ///
+    /// # Errors
+    /// With a text for the operator that names the member.
+    async fn check_certificates(&self) -> Result<(), EngineError>;
 
     /// Of a primary: waits until no successor can lack the committed rows.
     ///

@@ -56,7 +56,7 @@ mod tests {
         let test = TestCore::new(&[]).await;
         let seal = test.core.seal();
         seal.generate_root_start(&GenerateRootRequest::default()).unwrap();
-        seal.rekey_start(&RekeyRequest { secret_shares: 1, secret_threshold: 1, ..RekeyRequest::default() }).unwrap();
+        seal.rekey_start(&RekeyRequest { secret_shares: 1, secret_threshold: 1, ..RekeyRequest::default() }).await.unwrap();
         assert!(seal.generate_root_status().unwrap().started && seal.rekey_status().unwrap().started);
         let mut node_state = test.core.lifecycle().follow_node_state();
         test.node.raft.lead(false);

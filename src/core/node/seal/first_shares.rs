@@ -19,7 +19,7 @@ impl Seal {
         if !self.lacks_shares()? {
             return Err(SealError::invalid("this cluster has key shares already: replace them with `operator rekey`"));
         }
-        let (config, nonce, plan) = self.begin_attempt(&RekeyRequest { target: RekeyTarget::Recovery, ..request })?;
+        let (config, nonce, plan) = self.begin_attempt(&RekeyRequest { target: RekeyTarget::Recovery, replace_root_key: false, ..request })?;
         self.issue_shares(None, config, nonce, &plan).await.inspect_err(|_| self.progress().rekey = None)
     }
 
@@ -40,6 +40,6 @@ impl Seal {
         }
         let keys = self.ctx.keys().map_err(internal)?;
         guard_root_key(txn, &keys)?;
-        RootKey::new(keys.root.secret.clone()).map(Some).map_err(internal)
+        Ok(Some(keys.root.clone()))
     }
 }

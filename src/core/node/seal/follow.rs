@@ -1,6 +1,4 @@
-//! Follows changes of the keys by other nodes or clusters: rotation, and the adoption of a primary's keys.
-
-use std::sync::Arc;
+//! Follows changes of the keys by other nodes or clusters: rotation, a new root key, and the adoption of a primary's keys.
 
 use parking_lot::MutexGuard;
 
@@ -57,7 +55,11 @@ impl Seal {
         match self.followed(&held) {
             Ok(Some(keys)) => {
                 tracing::info!(term = keys.keyring.info().term.0, "took a changed keyring");
+                let has_new_root = keys.root != held.root;
                 self.ctx.set_keys(keys);
+                if has_new_root {
+                    self.announce();
+                }
             }
             Ok(None) => {}
             Err(error) => {
@@ -70,24 +72,23 @@ impl Seal {
         }
     }
 
+    /// Returns the keys that open the stored keyring; `None` if they are those in memory.
     fn followed(&self, held: &UnsealedKeys) -> Result<Option<UnsealedKeys>, SealError> {
-        match self.open_keyring(&held.root)? {
-            None => Ok(None),
-            Some(Ok(keyring)) => {
-                let is_new = keyring != *held.keyring;
-                Ok(is_new.then(|| UnsealedKeys { root: held.root.clone(), keyring: Arc::new(keyring) }))
-            }
-            Some(Err(KeyringError::Damaged)) => Err(SealError::failed("the stored keyring is damaged")),
-            Some(Err(KeyringError::WrongRootKey)) => {
-                let wrong = || SealError::failed("the root key has changed and was not handed over");
-                let row = self.raw(&keys::root_key_handover())?.ok_or_else(wrong)?;
-                let root = held.root.cipher.decrypt(HANDOVER_CONTEXT, &row).map_err(|_| wrong())?;
-                let root = RootKey::new(root).map_err(|_| wrong())?;
-                match self.open_keyring(&root)? {
-                    Some(Ok(keyring)) => Ok(Some(UnsealedKeys { root, keyring: Arc::new(keyring) })),
-                    _ => Err(wrong()),
-                }
+        for root in [Some(held.root.clone()), held.next_root.clone(), self.handed_over(&held.root)?].into_iter().flatten() {
+            match self.open_keyring(&root)? {
+                None => return Ok(None),
+                Some(Ok(keys)) if keys.root != held.root => return Ok(Some(keys)),
+                Some(Ok(keys)) if keys.keyring == held.keyring => return Ok(None),
+                Some(Ok(keys)) => return Ok(Some(UnsealedKeys { next_root: held.next_root.clone(), ..keys })),
+                Some(Err(KeyringError::Damaged)) => return Err(SealError::failed("the stored keyring is damaged")),
+                Some(Err(KeyringError::WrongRootKey)) => {}
             }
         }
+        Err(SealError::failed("the root key has changed and was not handed over"))
+    }
+
+    fn handed_over(&self, old: &RootKey) -> Result<Option<RootKey>, SealError> {
+        let row = self.raw(&keys::root_key_handover())?;
+        Ok(row.and_then(|row| RootKey::new(old.cipher.decrypt(HANDOVER_CONTEXT, &row).ok()?).ok()))
     }
 }

@@ -211,7 +211,7 @@ impl Seal {
         let wrong = || SealError::invalid("the shares are not those of this seal");
         let unseal_key = UnsealKey::new(combined).ok_or_else(wrong)?;
         let opened: RootKey = self.open_root_key(&unseal_key)?.ok_or_else(wrong)?;
-        if held.root.secret.ct_eq(opened.secret.expose()) { Ok(unseal_key) } else { Err(wrong()) }
+        if held.root == opened { Ok(unseal_key) } else { Err(wrong()) }
     }
 }
 

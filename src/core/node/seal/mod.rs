@@ -20,6 +20,7 @@ mod init;
 pub mod join;
 mod metrics;
 mod migrate;
+mod next_root;
 mod recipients;
 mod rekey;
 mod rekey_verify;
@@ -51,6 +52,7 @@ pub use follow::root_key_handover_row;
 pub use generate_root::{GenerateRootRequest, GenerateRootStatus, decode_token};
 pub use init::{InitRequest, InitResponse, InitRows};
 pub use migrate::{NewKeys, open_held_keyring};
+pub use next_root::{NEXT_ROOT_KEY_URI, RootKeyClient};
 pub use recipients::ShareBackup;
 pub use rekey::{RekeyRequest, RekeyResponse, RekeyStatus, RekeyTarget};
 pub use rekey_verify::{VerifyResponse, VerifyStatus};
@@ -93,6 +95,8 @@ pub struct SealParts {
     pub first_rows: Arc<dyn InitRows>,
     /// Client for the leader's API.
     pub join_client: Arc<dyn JoinClient>,
+    /// Client for the other nodes.
+    pub root_key_client: Arc<dyn RootKeyClient>,
     /// Configured unsealers.
     pub seals: UnsealerSet,
 }
@@ -105,6 +109,7 @@ pub struct Seal {
     cluster_name: Option<String>,
     first_rows: Arc<dyn InitRows>,
     join_client: Arc<dyn JoinClient>,
+    root_key_client: Arc<dyn RootKeyClient>,
     seals: UnsealerSet,
     auto: AutoState,
     /// Number of changes: unsealed, sealed, initialized.
@@ -150,7 +155,7 @@ impl fmt::Debug for Seal {
 impl Seal {
     /// Creates the seal of a sealed node.
     pub fn new(parts: SealParts) -> Arc<Self> {
-        let SealParts { context, me, identity, cluster_name, first_rows, join_client, seals } = parts;
+        let SealParts { context, me, identity, cluster_name, first_rows, join_client, root_key_client, seals } = parts;
         let registry = context.caches.clone();
         let seal = Arc::new(Self {
             ctx: context,
@@ -159,6 +164,7 @@ impl Seal {
             cluster_name,
             first_rows,
             join_client,
+            root_key_client,
             seals,
             auto: AutoState::default(),
             changes: watch::Sender::new(0),

@@ -1,5 +1,5 @@
 //! Rekey: replaces the shares of the unseal key, authorized by a threshold of the present ones. With auto-unseal these are recovery shares,
-//! and can also replace the auto-unseal key, which has no shares.
+//! and can also replace the auto-unseal key, which has no shares. A rekey that replaces the root key also rotates the keyring.
 //!
 //! Not here: verification of the new shares (`rekey_verify`), PGP (`recipients`).
 
@@ -13,11 +13,17 @@ use super::recipients::{Recipients, ShareBackup};
 use super::rekey_verify::PendingVerification;
 use super::stored::{SealConfig, UnsealKey, internal};
 use super::{Seal, SealError, ShareRequest};
-use crate::base::keys;
+use crate::base::{RootKey, keys};
+use coffer_barrier::{Txn, encrypt_value};
 use coffer_chaos::failpoint;
 use coffer_crypto::{entropy, shamir};
 use coffer_raft::CommitError;
-use coffer_types::{Scope, Secret};
+use coffer_sdk::EngineError;
+use coffer_types::{Revision, Scope, Secret};
+
+const NEEDS_VERIFICATION: &str = "this rekey replaces the root key, so it requires verification: add -verify, or require_verification";
+const NEEDS_RECOVERY_TARGET: &str =
+    "with auto-unseal, the root key is replaced together with the recovery keys: add -target=recovery, or use sys/rekey-recovery-key";
 
 /// Key that a rekey replaces.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -43,6 +49,8 @@ pub struct RekeyRequest {
     pub backup: bool,
     /// Whether the new shares must be verified before they replace the old ones.
     pub require_verification: bool,
+    /// Whether to replace the root key too. Always true while a stolen site has it.
+    pub replace_root_key: bool,
     /// Determined by the request path.
     #[serde(skip)]
     pub target: RekeyTarget,
@@ -69,6 +77,9 @@ pub struct RekeyStatus {
     pub backup: bool,
     /// Whether the new shares must be verified before they replace the old ones.
     pub verification_required: bool,
+    /// Whether the root key is replaced too.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub replaces_root_key: bool,
     /// Nonce of the verification, once there are new shares.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub verification_nonce: Option<String>,
@@ -140,6 +151,7 @@ pub(super) struct RekeyPlan {
     target: RekeyTarget,
     /// No new shares, but a new key for auto-unseal.
     is_of_auto_key: bool,
+    replaces_root_key: bool,
     recipients: Recipients,
     has_backup: bool,
 }
@@ -150,6 +162,8 @@ pub(super) struct NewSeal {
     /// `None` for the first shares of a cluster.
     old: Option<UnsealKey>,
     pub(super) fresh: UnsealKey,
+    /// Each attempt uses the same key, because an earlier one with an unknown outcome may still commit.
+    next_root: Option<RootKey>,
     pub(super) config: SealConfig,
 }
 
@@ -192,6 +206,7 @@ impl Seal {
             pgp_fingerprints: attempt.and_then(|attempt| attempt.plan.recipients.fingerprints()),
             backup: attempt.is_some_and(|attempt| attempt.plan.has_backup),
             verification_required: attempt.is_some_and(|attempt| attempt.must_verify),
+            replaces_root_key: attempt.is_some_and(|attempt| attempt.plan.replaces_root_key),
             verification_nonce: attempt.and_then(|attempt| attempt.unverified.as_ref()).map(|waiting| waiting.nonce().to_owned()),
         })
     }
@@ -200,10 +215,26 @@ impl Seal {
     ///
     /// # Errors
     /// If a rekey is in progress, or the request is invalid.
-    pub fn rekey_start(&self, request: &RekeyRequest) -> Result<RekeyStatus, SealError> {
+    pub async fn rekey_start(&self, request: &RekeyRequest) -> Result<RekeyStatus, SealError> {
         self.needs_shares()?;
-        self.begin_attempt(request)?;
+        self.needs_rekeyable()?;
+        let replace_root_key = request.replace_root_key || self.exposure()?.is_some();
+        if replace_root_key {
+            if request.target == RekeyTarget::Barrier && self.auto_seal()?.is_some() {
+                return Err(SealError::invalid(NEEDS_RECOVERY_TARGET));
+            }
+            if !request.require_verification {
+                return Err(SealError::invalid(NEEDS_VERIFICATION));
+            }
+            self.check_root_key_replacement().await?;
+        }
+        self.begin_attempt(&RekeyRequest { replace_root_key, ..request.clone() })?;
         self.rekey_status()
+    }
+
+    /// Returns the revision of the row that exists while a stolen site has the root key.
+    fn exposure(&self) -> Result<Option<Revision>, SealError> {
+        Ok(self.ctx.store.get(&keys::exposed_keys())?.map(|stored| stored.revision))
     }
 
     /// Checks and stores a new operation. Returns its configuration, nonce and plan.
@@ -230,7 +261,8 @@ impl Seal {
         }
         let nonce = entropy::random_uuid(self.ctx.entropy.as_ref());
         let (collector, must_verify) = (Collector::new(nonce.clone()), request.require_verification);
-        let plan = RekeyPlan { target: request.target, is_of_auto_key, recipients, has_backup: request.backup };
+        let replaces_root_key = request.replace_root_key;
+        let plan = RekeyPlan { target: request.target, is_of_auto_key, replaces_root_key, recipients, has_backup: request.backup };
         progress.rekey = Some(Attempt { collector, config, must_verify, plan: plan.clone(), unverified: None });
         drop(progress);
         tracing::warn!(shares = config.secret_shares, threshold = config.secret_threshold, "a rekey was started");
@@ -279,8 +311,7 @@ impl Seal {
         let old =
             self.verify_shares(combined, &held).map_err(|error| SealError::Invalid(format!("root key verification failed: {error}")))?;
         if plan.is_of_auto_key {
-            let unsealer = self.unsealer()?.map(|(_, unsealer)| unsealer);
-            let unsealer = unsealer.ok_or_else(|| SealError::failed("the configuration of this node lacks the cluster's seal"))?;
+            let unsealer = self.required_unsealer()?.ok_or_else(|| SealError::failed("the cluster no longer has an auto-unseal"))?;
             self.renew_auto_seal(unsealer).await?;
             self.progress().rekey = None;
             return Ok(RekeyResponse::done(nonce, &[], &plan, None));
@@ -303,7 +334,9 @@ impl Seal {
             .map_err(|error| SealError::Failed(error.to_string()))?;
         let shares = plan.recipients.encrypt(source, shares)?;
         let backup = plan.has_backup.then(|| (plan.target, plan.recipients.backup(&nonce, &shares)));
-        let seal = NewSeal { old, fresh, config, backup };
+        let held = self.ctx.keys()?;
+        let next_root = plan.replaces_root_key.then(|| held.root.replaced(source));
+        let seal = NewSeal { old, fresh, next_root, config, backup };
         let verification_nonce = self.await_verification(seal).await?;
         Ok(RekeyResponse::done(nonce, &shares, plan, verification_nonce))
     }
@@ -329,31 +362,18 @@ impl Seal {
 
     /// Replaces the seal, unless an earlier attempt with an unknown outcome has already done it.
     pub(super) async fn activate_seal(&self, seal: &NewSeal) -> Result<(), SealError> {
-        let NewSeal { old, fresh, config, backup } = seal;
-        let source = self.ctx.entropy.as_ref();
         let confirm = || self.ctx.confirm_task(Scope::Shared, true);
+        let exposure = self.exposure()?;
+        if let Some(next_root) = &seal.next_root {
+            self.check_root_key_replacement().await?;
+            self.prepare_root_key(next_root).await?;
+        }
         confirm().await.map_err(|error| SealError::Unavailable(error.to_string()))?;
         failpoint!("seal-config-write.before", SealError::failed("told to fail"));
-        self.ctx
-            .write(|txn| {
-                // Detect a concurrent rekey: the old shares must still decrypt this row.
-                let row = txn.get_raw(&keys::root_key())?.ok_or_else(|| internal("there is no stored root key"))?;
-                let root = match old {
-                    Some(old) => old.open_root_key(&row),
-                    None => self.root_key_without_shares(txn)?,
-                };
-                let Some(root) = root else {
-                    return fresh.open_root_key(&row).map(|_| ()).ok_or_else(|| internal("the seal was changed meanwhile"));
-                };
-                txn.put_raw(keys::root_key(), fresh.root_key_row(source, &root));
-                txn.put_raw(keys::seal_config(), config.row());
-                txn.put(keys::join_key(), fresh.join_key());
-                if let Some((target, backup)) = backup {
-                    txn.put(ShareBackup::row_key(*target), backup.row());
-                }
-                Ok(())
-            })
-            .await?;
+        // A restore that has been planned would bring back the earlier keys.
+        let rotation_guard = self.ctx.rotations.read().await;
+        self.ctx.write(|txn| self.write_seal(txn, seal, exposure)).await?;
+        drop(rotation_guard);
         failpoint!("seal-config-write.after", SealError::failed("told to fail"));
         // A successor that lacks the new seal would bring the old one back.
         confirm().await.map_err(|error| {
@@ -361,7 +381,43 @@ impl Seal {
             SealError::Unknown(CommitError::Unknown)
         })?;
         self.progress().rekey = None;
-        tracing::warn!(shares = config.secret_shares, threshold = config.secret_threshold, "the seal has new shares");
+        let SealConfig { secret_shares: shares, secret_threshold: threshold, .. } = seal.config;
+        tracing::warn!(shares, threshold, has_new_root_key = seal.next_root.is_some(), "the seal has new shares");
+        Ok(())
+    }
+
+    /// `exposure`: the result of [`Self::exposure`] before the members were checked.
+    fn write_seal(&self, txn: &mut Txn, seal: &NewSeal, exposure: Option<Revision>) -> Result<(), EngineError> {
+        let NewSeal { old, fresh, next_root, config, backup } = seal;
+        let source = self.ctx.entropy.as_ref();
+        // Detect a concurrent rekey: the old shares must still decrypt this row.
+        let row = txn.get_raw(&keys::root_key())?.ok_or_else(|| internal("there is no stored root key"))?;
+        let root = match old {
+            Some(old) => old.open_root_key(&row),
+            None => self.root_key_without_shares(txn)?,
+        };
+        let Some(root) = root else {
+            return fresh.open_root_key(&row).map(|_| ()).ok_or_else(|| internal("the seal was changed meanwhile"));
+        };
+        txn.put_raw(keys::root_key(), fresh.root_key_row(source, next_root.as_ref().unwrap_or(&root)));
+        txn.put_raw(keys::seal_config(), config.row());
+        if let Some((target, backup)) = backup {
+            txn.put(ShareBackup::row_key(*target), backup.row());
+        }
+        let Some(next_root) = next_root else {
+            txn.put(keys::join_key(), fresh.join_key());
+            return Ok(());
+        };
+        if txn.revision(&keys::exposed_keys())? != exposure {
+            return Err(EngineError::Unavailable("another site was reported as compromised: verify the new keys again".to_owned()));
+        }
+        txn.delete(keys::exposed_keys());
+        let stored = txn.get_raw(&keys::keyring())?.ok_or_else(|| internal("there is no stored keyring"))?;
+        let (_, keyring) = root.open_keyring(&stored).map_err(internal)?;
+        let keyring = keyring.rotated(source, self.ctx.now());
+        txn.put_raw(keys::keyring(), keyring.encrypt(&next_root.cipher, source).into());
+        // The transaction itself encrypts with the earlier keyring.
+        txn.put_raw(keys::join_key(), encrypt_value(&keyring, source, &keys::join_key(), fresh.join_key().expose()));
         Ok(())
     }
 }

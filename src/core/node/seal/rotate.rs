@@ -81,6 +81,8 @@ pub struct KeyStatus {
     pub installed: Timestamp,
     /// Number of values that this cluster has encrypted with it. A secondary counts only its own rows.
     pub encryptions: u64,
+    /// Number of times that the root key was replaced.
+    pub root_key_epoch: usize,
 }
 
 impl KeyStatus {
@@ -89,8 +91,9 @@ impl KeyStatus {
     /// # Errors
     /// While sealed.
     pub fn of(context: &NodeContext) -> Result<Self, SealedError> {
-        let TermInfo { term, installed } = context.keys()?.keyring.info();
-        Ok(Self { term, installed, encryptions: context.store.key_uses().of(term) })
+        let held = context.keys()?;
+        let TermInfo { term, installed } = held.keyring.info();
+        Ok(Self { term, installed, encryptions: context.store.key_uses().of(term), root_key_epoch: held.root.epoch() })
     }
 }
 

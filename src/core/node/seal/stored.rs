@@ -1,14 +1,16 @@
 //! The raw rows of the seal: its configuration and the root key, with the keys that encrypt them.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use super::{Seal, SealError};
-use crate::base::{RootKey, WriteError, keys};
-use coffer_barrier::{Keyring, KeyringError};
+use crate::base::{RootKey, UnsealedKeys, WriteError, keys};
+use coffer_barrier::KeyringError;
 use coffer_crypto::aead::{AeadKey, KEY_BYTES};
 use coffer_crypto::{Entropy, entropy, kdf};
 use coffer_sdk::EngineError;
-use coffer_state_machine::{Ciphertext, copied_key};
+use coffer_state_machine::Ciphertext;
 use coffer_types::Secret;
 
 const ROOT_KEY_CONTEXT: &[u8] = b"coffer root key v1";
@@ -146,18 +148,23 @@ impl Seal {
         Ok(self.auto_seal()?.and_then(|seal| seal.open_root_key(unseal_key)))
     }
 
-    /// Decrypts the stored keyring, and adds this cluster's former keys. `None` if there is no keyring yet.
-    pub(super) fn open_keyring(&self, root: &RootKey) -> Result<Option<Result<Keyring, KeyringError>>, SealError> {
+    /// Decrypts the stored keyring with any epoch of `newest`, and adds this cluster's former keys. `None` if there is no keyring yet.
+    pub(super) fn open_keyring(&self, newest: &RootKey) -> Result<Option<Result<UnsealedKeys, KeyringError>>, SealError> {
         let Some(row) = self.raw(&keys::keyring())? else { return Ok(None) };
-        let open = || -> Result<Keyring, KeyringError> {
-            let keyring = Keyring::decrypt(&root.cipher, &row)?;
+        let own_former = self.raw(&keys::former_keys())?;
+        let copied_former = self.raw(&keys::copied(&keys::former_keys()))?;
+        let open = || -> Result<UnsealedKeys, KeyringError> {
+            let (root, keyring) = newest.open_keyring(&row)?;
             let mut all = keyring.clone();
-            // The rows of a DR secondary may be encrypted with former keys of its primary.
-            for former in [keys::former_keys()].iter().chain(&copied_key(&keys::former_keys())) {
-                let Some(former) = self.raw(former).map_err(|_| KeyringError::Damaged)? else { continue };
-                all = all.with_former_keys_of(&keyring.clone().with_former(&root.cipher, &former)?);
+            if let Some(former) = &own_former {
+                all = all.with_former_keys_of(&newest.add_former_keys(&keyring, former)?);
             }
-            Ok(all)
+            // The rows of a DR secondary may be encrypted with former keys of its primary. During a repair, that row may be of another epoch.
+            if let Some(Ok(copied)) = copied_former.map(|former| newest.add_former_keys(&keyring, &former)) {
+                all = all.with_former_keys_of(&copied);
+            }
+            let next_root = (root != *newest).then(|| newest.clone());
+            Ok(UnsealedKeys { root, keyring: Arc::new(all), next_root })
         };
         Ok(Some(open()))
     }

@@ -156,6 +156,7 @@ impl Node {
             cluster_name: Some("test".into()),
             first_rows: Arc::new(Rows),
             join_client: net.clone(),
+            root_key_client: Arc::new(UnreachableNodes),
             seals,
         });
         let caches: Arc<dyn ApplyObserver> = ctx.caches.clone();
@@ -206,5 +207,14 @@ impl Node {
 
     pub fn can_read(&self) -> bool {
         self.ctx.begin().is_ok_and(|mut txn| txn.get(&keys::cluster_identity()).is_ok_and(|row| row.is_some()))
+    }
+}
+
+struct UnreachableNodes;
+
+#[async_trait]
+impl super::RootKeyClient for UnreachableNodes {
+    async fn send(&self, _: &Member, _: Vec<u8>) -> Result<(), String> {
+        Err("unreachable".to_owned())
     }
 }

@@ -135,7 +135,7 @@ async fn a_rotated_keyring_is_followed_and_still_opens_what_is_old() {
 /// Rekeys with the `old` shares.
 async fn rekeyed(node: &Node, old: &[String], shares: i64, threshold: i64) -> Vec<String> {
     let request = RekeyRequest { secret_shares: shares, secret_threshold: threshold, ..RekeyRequest::default() };
-    let nonce = node.seal.rekey_start(&request).unwrap().nonce;
+    let nonce = node.seal.rekey_start(&request).await.unwrap().nonce;
     for key in old {
         if let RekeyResponse::Done { keys, .. } = node.seal.rekey_update(&share(key, &nonce)).await.unwrap() {
             return keys;
@@ -165,7 +165,7 @@ async fn new_shares_that_must_be_verified_count_once_they_were_given_back() {
     refused(node.seal.rekey_verify_status().unwrap_err(), "no rekey configuration found");
     refused(node.seal.rekey_verify(&share(&old.keys[0], "n")).await.unwrap_err(), "no rekey in progress");
     let request = RekeyRequest { secret_shares: 3, secret_threshold: 2, require_verification: true, ..RekeyRequest::default() };
-    let nonce = node.seal.rekey_start(&request).unwrap().nonce;
+    let nonce = node.seal.rekey_start(&request).await.unwrap().nonce;
     assert!(!node.seal.rekey_verify_status().unwrap().started);
     refused(node.seal.rekey_verify(&share(&old.keys[0], &nonce)).await.unwrap_err(), "no rekey verification in progress");
     let RekeyResponse::Done { keys: new, verification_required: true, verification_nonce: Some(check), .. } =
@@ -205,7 +205,7 @@ async fn new_shares_that_may_be_in_force_are_given_out_and_to_be_verified() {
     let old = node.init(1, 1).await;
     node.unseal_all(&old.keys).await;
     let request = RekeyRequest { secret_shares: 1, secret_threshold: 1, ..RekeyRequest::default() };
-    let nonce = node.seal.rekey_start(&request).unwrap().nonce;
+    let nonce = node.seal.rekey_start(&request).await.unwrap().nonce;
     node.raft.loses_next_response.store(true, std::sync::atomic::Ordering::Relaxed);
     let RekeyResponse::Done { keys: new, verification_nonce: Some(check), .. } =
         node.seal.rekey_update(&share(&old.keys[0], &nonce)).await.unwrap()
@@ -224,7 +224,7 @@ async fn new_shares_that_were_not_verified_leave_the_old_ones_in_force() {
     let old = node.init(1, 1).await;
     node.unseal_all(&old.keys).await;
     let request = RekeyRequest { secret_shares: 1, secret_threshold: 1, require_verification: true, ..RekeyRequest::default() };
-    let nonce = node.seal.rekey_start(&request).unwrap().nonce;
+    let nonce = node.seal.rekey_start(&request).await.unwrap().nonce;
     let RekeyResponse::Done { keys: new, .. } = node.seal.rekey_update(&share(&old.keys[0], &nonce)).await.unwrap() else {
         panic!("one share is enough")
     };

@@ -141,14 +141,14 @@ impl Seal {
     /// Decrypts the root key and the keyring.
     pub(in super::super) fn unseal_with(&self, unseal_key: &UnsealKey) -> Result<(), SealError> {
         let root = self.open_root_key(unseal_key)?.ok_or_else(|| self.wrong_shares())?;
-        let keyring = match self.open_keyring(&root)? {
-            Some(Ok(keyring)) => keyring,
+        let keys = match self.open_keyring(&root)? {
+            Some(Ok(keys)) => keys,
             Some(Err(KeyringError::WrongRootKey)) => return Err(SealError::failed("the stored keyring belongs to another root key")),
             Some(Err(error)) => return Err(SealError::Failed(error.to_string())),
             None => return Err(SealError::failed("the keyring was not received yet")),
         };
         let taking = self.taking();
-        self.ctx.set_keys(UnsealedKeys { root, keyring: Arc::new(keyring) });
+        self.ctx.set_keys(keys);
         self.unseals.fetch_add(1, Ordering::Relaxed);
         self.auto.is_held.store(false, Ordering::Relaxed);
         self.progress().join = None;

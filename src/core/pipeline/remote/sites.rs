@@ -66,7 +66,7 @@ impl Sites {
 #[async_trait]
 impl SiteSet for Sites {
     fn issues_portable(&self, mount_id: &str) -> bool {
-        self.gate.policy().config.portable.applies_to(mount_id) && !self.has_left()
+        self.gate.policy().config.portable.applies_to(mount_id) && !self.has_left() && !self.has_exposed_tokens()
     }
 
     fn is_cut_off(&self) -> bool {
@@ -79,6 +79,10 @@ impl SiteSet for Sites {
 
     fn has_left(&self) -> bool {
         self.gate.policy().has_left_set
+    }
+
+    fn has_exposed_tokens(&self) -> bool {
+        self.gate.policy().has_exposed_tokens
     }
 
     fn clock_skew(&self) -> Duration {
@@ -96,6 +100,10 @@ impl SiteSet for Sites {
 
     async fn require_of_secondaries(&self, feature: Feature) -> Result<(), EngineError> {
         self.replication.require_of_secondaries(feature).await
+    }
+
+    async fn check_certificates(&self) -> Result<(), EngineError> {
+        self.replication.check_certificates().await
     }
 
     async fn confirm(&self) -> Result<(), EngineError> {

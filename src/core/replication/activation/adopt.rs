@@ -62,6 +62,12 @@ impl Activation {
         let keyring = rows.get("keyring").ok_or_else(|| broken("no keyring"))?;
         let keyring = Arc::new(Keyring::decrypt(&root.cipher, keyring).map_err(|error| broken(&error.to_string()))?);
 
+        // A stolen site may have the root key of a cluster that returns to its set, so that key must not encrypt the new one.
+        let is_returning = root.common_with(&old.root).is_some();
+        if is_returning {
+            self.seal.prepare_root_key(&root).await.map_err(|error| EngineError::Unavailable(error.to_string()))?;
+        }
+
         let mut ops = Vec::new();
         for (name, key) in raw_rows() {
             let row = rows.get(name).ok_or_else(|| broken(name))?;
@@ -78,13 +84,12 @@ impl Activation {
         }
         let values = ops[raw..].iter().filter(|op| op.value().is_some()).count() as u64;
         let encrypted = KeyUse { term: keyring.active_key().0, values };
-        if !old.root.secret.ct_eq(root.secret.expose()) {
+        if !is_returning {
             let handover = root_key_handover_row(self.ctx.entropy.as_ref(), &old.root, &root);
             ops.push(Op::Put { key: keys::root_key_handover(), value: handover });
+            // The cluster keeps its auto-unseal. Key shares are the primary's from now on.
+            ops.extend(auto_seal_for(&self.ctx, &root)?);
         }
-
-        // The cluster keeps its auto-unseal. Key shares are the primary's from now on.
-        ops.extend(auto_seal_for(&self.ctx, &root)?);
 
         let role = ReplicationRole::Secondary { set: package.set, generation: package.generation, sync: SyncState::Initial };
         tracing::warn!(set = ?role.set(), "this cluster becomes a secondary, deleting all its rows");

@@ -2,6 +2,7 @@
 //! too, so its DR secondaries begin again with the new keys.
 
 use super::Activation;
+use crate::base::RootKey;
 use coffer_sdk::EngineError;
 
 impl Activation {
@@ -14,7 +15,8 @@ impl Activation {
         let Some(primary) = &record.primary else { return Ok(()) };
         let package = self.primary_client.bootstrap(&primary.cluster_addrs, &primary.identity).await.map_err(EngineError::Unavailable)?;
         let barrier_keys = self.ctx.keys().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
-        if barrier_keys.root.secret.ct_eq(package.root_key.expose()) {
+        // Another epoch of the same root key keeps all data.
+        if RootKey::new(package.root_key.clone()).is_ok_and(|theirs| theirs.common_with(&barrier_keys.root).is_some()) {
             return Ok(());
         }
         tracing::warn!("the DR primary has the keys of another cluster now: this copy is filled again");

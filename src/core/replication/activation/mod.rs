@@ -14,7 +14,7 @@ use std::sync::{Arc, OnceLock};
 pub use bundle::ActivationBundle;
 
 use crate::base::NodeContext;
-use crate::node::seal::InitRows;
+use crate::node::seal::{InitRows, Seal};
 use crate::replication::divergence::Divergence;
 use crate::replication::protocol::PrimaryClient;
 use crate::replication::site::LocalSite;
@@ -30,6 +30,7 @@ pub struct Activation {
     pub divergence: Arc<Divergence>,
     pub snapshots: Arc<Snapshots>,
     pub primary_client: Arc<dyn PrimaryClient>,
+    pub seal: Arc<Seal>,
     pub first_rows: Arc<dyn InitRows>,
     pub dev_root_token: OnceLock<Secret<String>>,
 }

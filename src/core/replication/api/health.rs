@@ -80,6 +80,9 @@ impl Replication {
         site.in_sync.extend(self.in_sync.in_sync_secondaries());
         site.lacks_in_sync_secondary |= self.in_sync.is_in_sync() == Some(false);
         site.unfenced_primaries += self.controller.unacknowledged_primaries().len();
+        if !self.site.is_dr() && self.site.role().is_active_primary() {
+            site.compromised_sites = self.compromised_sites();
+        }
         site.diverged_writes += self.reconciler.count_diverged_writes();
         let promotion = self.site.role_record().ok().and_then(|record| record.promotion).filter(|_| self.site.role().is_active_primary());
         let takeover = promotion.map(|promotion| Takeover {

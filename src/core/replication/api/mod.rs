@@ -3,6 +3,7 @@
 mod audit;
 mod auto_failover;
 mod check;
+mod compromised;
 mod config;
 mod drill;
 mod filters;

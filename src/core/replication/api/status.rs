@@ -69,6 +69,11 @@ impl Replication {
         {
             status.insert("site_id".to_owned(), json!(id));
         }
+        if !self.site.is_dr()
+            && let Ok(Some(fingerprint)) = self.site.begin().and_then(|mut txn| self.peers.own_fingerprint(&mut txn))
+        {
+            status.insert("site_fingerprint".to_owned(), json!(fingerprint));
+        }
         match &role {
             ReplicationRole::Alone => {}
             ReplicationRole::Primary { state, .. } => {

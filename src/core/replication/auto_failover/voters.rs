@@ -97,7 +97,7 @@ impl Supervisor {
         }
     }
 
-    async fn publish_voters(&self) -> Result<(), EngineError> {
+    pub(in crate::replication) async fn publish_voters(&self) -> Result<(), EngineError> {
         let is_primary = self.ctx.store.capabilities().shared_writes;
         let Some(group) = self.gate.group().filter(|group| is_primary && group.state().is_led_by(group.id(), self.gate.rank())) else {
             return Ok(());

@@ -28,6 +28,8 @@ pub struct SyncPolicy {
     pub(super) rollback: Option<Rollback>,
     /// See [`keys::left_set`].
     pub has_left_set: bool,
+    /// See [`keys::exposed_tokens`].
+    pub has_exposed_tokens: bool,
     /// Whether the cluster has a role in any type of replication.
     pub(super) is_replicated: bool,
     /// False until the rows could be read.
@@ -67,6 +69,7 @@ impl SyncPolicy {
             keys::lease_lost().into(),
             keys::rollback().into(),
             keys::left_set().into(),
+            keys::exposed_tokens().into(),
         ];
         WalLog::ALL.into_iter().flat_map(of_log).chain(configs).chain(others)
     }
@@ -81,7 +84,8 @@ impl SyncPolicy {
         let rollback = txn.get_json(&keys::rollback())?;
         let is_secondary = WalLog::ALL.iter().any(|log| txn.reader().role_in(*log).is_secondary());
         let has_left_set = !is_secondary && txn.exists(&keys::left_set())?;
-        Ok(Self { config, fresh_at, has_left_set, has_lost_lease, rollback, is_promoted_manually, is_replicated, is_loaded: true, logs })
+        let has_exposed_tokens = txn.exists(&keys::exposed_tokens())?;
+        Ok(Self { config, fresh_at, has_left_set, has_exposed_tokens, has_lost_lease, rollback, is_promoted_manually, is_replicated, is_loaded: true, logs })
     }
 
     pub(in crate::replication) fn log(&self, log: WalLog) -> &LogPolicy {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 
+use super::last_writes::last_writes;
 use crate::base::keys;
 use crate::mounts::all_paths;
 use crate::replication::Replication;
@@ -91,16 +92,25 @@ impl ControlPlane for Replication {
         Ok(())
     }
 
-    /// The keys that decrypt all other rows, then the mounts, so that they are retired before their configuration is deleted.
+    /// The keys that decrypt all other rows, then the mounts, so that they are retired before their configuration is deleted. A new root key
+    /// opens the earlier keyring too, so it comes first.
     fn priority_rows(&self) -> Vec<RowKey> {
         let mounts = self.site.begin().ok().and_then(|txn| all_paths(&txn, &keys::all_mounts(Scope::Shared)).ok());
-        [keys::keyring(), keys::root_key(), keys::seal_config(), keys::join_key()].into_iter().chain(mounts.unwrap_or_default()).collect()
+        [keys::root_key(), keys::seal_config(), keys::keyring(), keys::join_key()].into_iter().chain(mounts.unwrap_or_default()).collect()
     }
 
-    async fn prepare_apply(&self, command: &Command) {
-        if let Err(error) = self.retire_removed_mounts(command).await {
+    async fn prepare_apply(&self, command: &Command) -> Result<(), String> {
+        let keyring = keys::keyring();
+        // A DR secondary revokes no leases.
+        let is_mount = |key: &RowKey| !self.site.is_dr() && keys::split_mount(&key.path).is_some();
+        let mut writes = last_writes(command, |op| *op.key() == keyring || is_mount(op.key()));
+        if let Some(row) = writes.remove(&keyring).flatten() {
+            Box::pin(self.prepare_keyring(&row)).await.map_err(|reason| format!("failed to take the primary's root key: {reason}"))?;
+        }
+        if let Err(error) = self.retire_removed_mounts(command, writes).await {
             tracing::warn!(%error, "failed to retire a mount that the primary removes, its leases may become irrevocable");
         }
+        Ok(())
     }
 
     async fn journal(&self, after: Position, command: &Command) {

@@ -54,6 +54,11 @@ impl Replication {
                 Some(feature) => self.check_feature(feature).await,
                 None => Err(EngineError::Unavailable(UNKNOWN_FEATURE.to_owned())),
             },
+            MemberRequest::RootKey => self.serve_root_key().map(MemberResponse::RootKey),
+            MemberRequest::IssueCertificate => self.peers.issue_next_certificate().await.map(MemberResponse::Certificate),
+            MemberRequest::UseCertificate(fingerprint) => {
+                self.peers.use_next_certificate(&fingerprint).await.map(|()| MemberResponse::Accepted)
+            }
             MemberRequest::CheckSupport => self.check_feature(Feature::ReplicationConfig).await,
             MemberRequest::CheckPortable => self.check_feature(Feature::Portable).await,
             MemberRequest::CheckHistory => self.check_feature(Feature::History).await,
@@ -79,6 +84,9 @@ impl Replication {
             }
         };
         try_join(own_nodes, dr_secondaries).await?;
+        if feature == Feature::RootKeyEpochs {
+            self.activation.seal.check_auto_seal().await.map_err(|error| EngineError::Unavailable(error.to_string()))?;
+        }
         Ok(MemberResponse::Accepted)
     }
 }

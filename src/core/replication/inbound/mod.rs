@@ -1,6 +1,8 @@
 //! Handlers for other sites, and for the streams.
 
 mod control_plane;
+mod last_writes;
 mod members;
 mod removed_mounts;
+mod root_key;
 mod secondaries;

@@ -1,33 +1,18 @@
 //! Retires the mounts that a replicated change removes, while their rows still exist. Jobs revoke their leases afterwards.
 
-use std::collections::BTreeMap;
-
+use super::last_writes::{RowWrites, last_writes};
 use crate::base::keys;
 use crate::mounts::{MountEntry, MountTombstone, full_path};
 use crate::replication::Replication;
 use coffer_barrier::decrypt_value;
 use coffer_sdk::EngineError;
-use coffer_state_machine::{Ciphertext, Command, Op, decode_record};
+use coffer_state_machine::{Ciphertext, Command};
 use coffer_types::{RowKey, Scope, Secret};
 
-/// Returns the last of the selected writes of `command` to each row.
-fn last_writes(command: &Command, is_selected: impl Fn(&Op) -> bool) -> BTreeMap<RowKey, Option<Ciphertext>> {
-    let select = |op: &Op| is_selected(op).then(|| (op.key().clone(), op.value().cloned()));
-    match command {
-        Command::Ship { records, .. } => {
-            // The state machine rejects invalid records.
-            let records = records.iter().filter_map(|record| decode_record(record).ok());
-            records.flat_map(|record| record.ops).filter_map(|op| select(&op)).collect()
-        }
-        Command::Repair { ops, .. } => ops.iter().filter_map(select).collect(),
-        _ => BTreeMap::new(),
-    }
-}
-
 impl Replication {
-    /// Handles mounts that `command` disables, moves, replaces or hides.
-    pub(super) async fn retire_removed_mounts(&self, command: &Command) -> Result<(), EngineError> {
-        for (key, value) in last_writes(command, |op| keys::split_mount(&op.key().path).is_some()) {
+    /// Handles mounts that `command` disables, moves, replaces or hides. `mount_rows`: its writes to the mount table.
+    pub(super) async fn retire_removed_mounts(&self, command: &Command, mount_rows: RowWrites) -> Result<(), EngineError> {
+        for (key, value) in mount_rows {
             let router = self.mounts.router()?;
             let mounted = keys::split_mount(&key.path).and_then(|(namespace, class, path)| router.at(&namespace, &full_path(class, path)));
             let Some(mounted) = mounted.filter(|mounted| !mounted.is_local()) else { continue };

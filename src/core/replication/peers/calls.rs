@@ -70,7 +70,7 @@ impl Peers {
     }
 
     /// As [`Self::request_member`], within a time limit.
-    pub(super) async fn request_in_time(&self, site: &Site, request: MemberRequest) -> Result<SiteState, FenceError> {
+    pub async fn request_in_time(&self, site: &Site, request: MemberRequest) -> Result<SiteState, FenceError> {
         self.within(site, RESPONSE_TIME, self.request_member(site, request)).await
     }
 

@@ -5,10 +5,9 @@ use crate::base::{WriteError, keys};
 use crate::mounts::all_paths;
 use crate::replication::record::{
     FilterVersion, Member, MemberCredentials, RoleRecord, SecondaryRecord, StoredFilter, default_id, forget_secondaries, members,
-    own_authority, read_all,
+    read_all,
 };
 use coffer_barrier::{BarrierError, Txn};
-use coffer_crypto::cert::SECONDARY_LIFE;
 use coffer_sdk::EngineError;
 use coffer_sites::Action;
 use coffer_state_machine::WalLog;
@@ -64,7 +63,7 @@ impl Peers {
         Ok(txn.is_read_only())
     }
 
-    fn write_directory(&self, txn: &mut Txn) -> Result<(), EngineError> {
+    pub(super) fn write_directory(&self, txn: &mut Txn) -> Result<(), EngineError> {
         let role = txn.reader().role_in(self.log);
         let directories = keys::set_directories(self.log);
         let Some(set) = role.set() else { return Ok(()) };
@@ -105,8 +104,7 @@ impl Peers {
         {
             return Ok(stored);
         }
-        let identity = own_authority(txn)?.issue(&self.site.peer_id(&id), self.ctx.now(), SECONDARY_LIFE);
-        let credentials = MemberCredentials { id, identity: identity.map_err(|error| EngineError::Internal(error.to_string()))? };
+        let credentials = self.issue_credentials(txn, id)?;
         txn.put_json(keys::member_credentials(self.log), &credentials);
         Ok(credentials)
     }

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod calls;
+mod certificates;
 mod circuit_breaker;
 mod directory;
 mod features;

@@ -1,6 +1,7 @@
 //! Messages between nodes and sites, and the interfaces of their transport. The names of their fields are part of the wire format.
 
 mod client;
+mod nodes;
 mod notice;
 mod plugin_files;
 mod requests;
@@ -10,6 +11,7 @@ mod switchover;
 mod upstream;
 
 pub use client::{Distance, PortCheckError, PrimaryClient};
+pub use nodes::UpstreamNodes;
 pub use notice::{FenceError, HistoryResponse, PromotionAck, PromotionNotice};
 pub use plugin_files::{FileReport, FileReports};
 pub use requests::{DrillRequest, HealthScope, MemberRequest, MemberResponse};

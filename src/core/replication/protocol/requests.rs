@@ -48,6 +48,12 @@ pub enum MemberRequest {
     Drill(DrillRequest),
     /// Of the primary: starts a drill of the member.
     BeginDrill(DrillRequest),
+    /// Requests the root key that is in force at the member.
+    RootKey,
+    /// Of the primary: requests a new certificate of the member, which keeps its key.
+    IssueCertificate,
+    /// Of the primary: lets the member use the new certificate with this fingerprint.
+    UseCertificate(String),
 }
 
 /// A request for a drill.
@@ -103,6 +109,10 @@ pub enum MemberResponse {
     Health(Vec<coffer_health::Site>),
     /// The drill that was scheduled; `None` for a dry run.
     Drill(Option<crate::node::drill::Drill>),
+    /// The root key, encoded for the transfer.
+    RootKey(Vec<u8>),
+    /// The fingerprint of the new certificate.
+    Certificate(String),
     /// The request has succeeded.
     Accepted,
     /// The request is invalid, with the reason.

@@ -348,6 +348,14 @@ pub trait PeerNodeService: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Holds the next root key of the active node in memory.
+    ///
+    /// # Errors
+    /// With a text for the log, if this node is sealed.
+    fn receive_next_root_key(&self, _encoded: &[u8]) -> Result<(), String> {
+        Err("this node has no keys".to_owned())
+    }
+
     /// Reloads the cluster's certificate authorities if they have changed. Does nothing on a sealed node.
     async fn learn(&self) {}
     /// Returns for each file why this node can't run it, or an empty text.

@@ -1,6 +1,7 @@
 //! The stored rows of replication. The names of their fields are part of the storage format.
 
 mod config;
+mod exposure;
 mod failover_settings;
 mod filter;
 mod filter_rules;
@@ -19,6 +20,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub use config::{ReplicationConfig, is_replicated};
+pub use exposure::Exposure;
 pub use failover_settings::FailoverSettings;
 pub use filter::{FilterVersion, StoredFilter};
 pub use filter_rules::{FilterMode, PathsFilter};

@@ -15,7 +15,7 @@ impl LocalSite {
         let barrier_keys = self.ctx.keys().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
         txn.put_raw(
             keys::former_keys(),
-            barrier_keys.keyring.encrypt_with_former_keys(&barrier_keys.root.cipher, self.ctx.entropy.as_ref()).into(),
+            barrier_keys.former_keys_row(&barrier_keys.keyring, self.ctx.entropy.as_ref()).into(),
         );
         Ok(())
     }

@@ -7,13 +7,18 @@ use crate::node::seal::unsealer::UnsealerSet;
 use coffer_barrier::Txn;
 
 impl UnsealerSet {
-    /// Decrypts the root key of a snapshot with its row `keys::auto_seal`.
-    pub(crate) async fn open_snapshot(&self, row: &[u8]) -> Result<RootKey, String> {
+    /// Decrypts the root key of a snapshot's `keyring` with its row `keys::auto_seal`.
+    pub(crate) async fn open_snapshot(&self, row: &[u8], keyring: &[u8]) -> Result<RootKey, String> {
         let damaged = || "the auto-unseal key of the snapshot is damaged".to_owned();
-        let seal: AutoSeal = serde_json::from_slice(row).map_err(|_| damaged())?;
-        let unsealer = self.keeper(&seal.kept.kind, &seal.kept.name).ok_or("the snapshot has another type of seal")?;
-        let key = unsealer.decrypt_upload(&seal.kept.wrapped).await?.and_then(UnsealKey::new).ok_or_else(damaged)?;
-        seal.open_root_key(&key).ok_or_else(damaged)
+        let stored: AutoSeal = serde_json::from_slice(row).map_err(|_| damaged())?;
+        for seal in std::iter::once(&stored).chain(stored.next.as_deref()) {
+            let unsealer = self.keeper(&seal.kept.kind, &seal.kept.name).ok_or("the snapshot has another type of seal")?;
+            let key = unsealer.decrypt_upload(&seal.kept.wrapped).await?.and_then(UnsealKey::new).ok_or_else(damaged)?;
+            if let Ok((root, _)) = seal.open_root_key(&key).ok_or_else(damaged)?.open_keyring(keyring) {
+                return Ok(root);
+            }
+        }
+        Err("the snapshot's keyring belongs to another root key".to_owned())
     }
 
     /// Writes the rows with which nodes unseal themselves once `root` is their root key.

@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 
-use crate::base::{NodeContext, RootKey, UnsealedKeys, keys};
+use crate::base::{NodeContext, RootKey, UnsealedKeys, WriteError, keys};
 use crate::node::seal::stored::{UnsealKey, internal};
 use crate::node::seal::unsealer::{SHAMIR, Unsealer, WrappedKey};
 use crate::node::seal::{Seal, SealError};
@@ -35,6 +35,9 @@ pub(in super::super) struct AutoSeal {
     pub(in super::super) kept: WrappedUnsealKey,
     /// The root key, encrypted by the auto-unseal key, in base64.
     root_key: String,
+    /// The next root key, under a key that no row has: a stolen site could decrypt that row.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) next: Option<Box<Self>>,
 }
 
 impl AutoSeal {
@@ -46,7 +49,7 @@ impl AutoSeal {
         root: &RootKey,
     ) -> Self {
         let kept = WrappedUnsealKey { kind: unsealer.kind().to_owned(), name: unsealer.name(), wrapped };
-        Self { kept, root_key: STANDARD.encode(key.root_key_row(source, root)) }
+        Self { kept, root_key: STANDARD.encode(key.root_key_row(source, root)), next: None }
     }
 
     fn row(&self) -> Ciphertext {
@@ -55,7 +58,7 @@ impl AutoSeal {
 
     /// Decrypts the root key; `None` if `key` is wrong.
     pub(in super::super) fn open_root_key(&self, key: &UnsealKey) -> Option<RootKey> {
-        key.open_root_key(&STANDARD.decode(&self.root_key).ok()?)
+        key.open_root_key(&STANDARD.decode(&self.root_key).ok()?).or_else(|| self.next.as_ref()?.open_root_key(key))
     }
 
     /// Writes the rows, which puts this auto-unseal in force.
@@ -71,11 +74,15 @@ impl AutoSeal {
 /// If the rows cannot be read.
 pub fn auto_seal_for(ctx: &NodeContext, root: &RootKey) -> Result<Option<Op>, EngineError> {
     let mut txn = ctx.begin().map_err(internal)?;
-    let Some(row) = txn.get_raw(&keys::auto_seal())? else { return Ok(None) };
-    let seal: AutoSeal = serde_json::from_slice(&row).map_err(|_| BarrierError::Damaged(keys::auto_seal()))?;
+    let Some(seal) = read(&mut txn)? else { return Ok(None) };
     let key = auto_key(&mut txn)?.ok_or_else(|| internal("the auto-unseal key is missing"))?;
-    let seal = AutoSeal { root_key: STANDARD.encode(key.root_key_row(ctx.entropy.as_ref(), root)), ..seal };
+    let seal = AutoSeal { root_key: STANDARD.encode(key.root_key_row(ctx.entropy.as_ref(), root)), next: None, ..seal };
     Ok(Some(Op::Put { key: keys::auto_seal(), value: seal.row() }))
+}
+
+fn read(txn: &mut Txn) -> Result<Option<AutoSeal>, BarrierError> {
+    let row = txn.get_raw(&keys::auto_seal())?;
+    row.map(|row| serde_json::from_slice(&row).map_err(|_| BarrierError::Damaged(keys::auto_seal()))).transpose()
 }
 
 fn auto_key(txn: &mut Txn) -> Result<Option<UnsealKey>, EngineError> {
@@ -136,20 +143,60 @@ impl Seal {
     pub(in super::super) async fn renew_auto_seal(&self, unsealer: &Arc<dyn Unsealer>) -> Result<(), SealError> {
         let fresh = self.fresh_auto_key(unsealer.as_ref()).await?;
         let ctx = self.ctx();
+        // Read before the transaction begins, whose keyring must not be older than this root key.
+        let held = ctx.keys()?;
         ctx.write(|txn| {
             let Some((key, wrapped)) = &fresh else {
                 txn.delete(keys::auto_seal());
                 txn.delete(keys::auto_unseal_key());
                 return Ok(());
             };
-            let held = ctx.keys().map_err(internal)?;
             guard_root_key(txn, &held)?;
-            AutoSeal::new(unsealer.as_ref(), wrapped.clone(), key, ctx.entropy.as_ref(), &held.root).write(txn, key);
+            let expects_root_key = ctx.keys().map_err(internal)?.next_root.is_some();
+            let next = read(txn)?.and_then(|stored| stored.next).filter(|_| expects_root_key);
+            let seal = AutoSeal::new(unsealer.as_ref(), wrapped.clone(), key, ctx.entropy.as_ref(), &held.root);
+            AutoSeal { next, ..seal }.write(txn, key);
             Ok(())
         })
         .await?;
         tracing::warn!(seal = unsealer.kind(), name = unsealer.name(), "the seal of the cluster has changed");
         Ok(())
+    }
+
+    /// Returns the unsealer of this cluster; `None` without auto-unseal.
+    pub(in super::super) fn required_unsealer(&self) -> Result<Option<&Arc<dyn Unsealer>>, SealError> {
+        let Some(AutoSeal { kept, .. }) = self.auto_seal()? else { return Ok(None) };
+        let unsealer = self.seals.keeper(&kept.kind, &kept.name);
+        unsealer.map(Some).ok_or_else(|| SealError::failed("the configuration of this node lacks the cluster's seal"))
+    }
+
+    /// Checks that the auto-unseal could take another root key.
+    pub(crate) async fn check_auto_seal(&self) -> Result<(), SealError> {
+        let Some(unsealer) = self.required_unsealer()? else { return Ok(()) };
+        let fresh = self.fresh_auto_key(unsealer.as_ref()).await;
+        fresh.map(drop).map_err(|error| SealError::Unavailable(format!("the auto-unseal service fails: {error}")))
+    }
+
+    /// Lets nodes unseal themselves with the root key in force, and with `next`.
+    pub(in super::super) async fn store_next_auto_seal(&self, next: &RootKey) -> Result<(), SealError> {
+        let Some(unsealer) = self.required_unsealer()? else { return Ok(()) };
+        let Some((key, wrapped)) = self.fresh_auto_key(unsealer.as_ref()).await? else { return Ok(()) };
+        let next = Box::new(AutoSeal::new(unsealer.as_ref(), wrapped, &key, self.ctx().entropy.as_ref(), next));
+        let stored = self.ctx().write(|txn| {
+            if let Some(seal) = read(txn)? {
+                txn.put_raw(keys::auto_seal(), AutoSeal { next: Some(next.clone()), ..seal }.row());
+            }
+            Ok(())
+        });
+        Ok(stored.await?)
+    }
+
+    /// Reports whether the auto-unseal key belongs to another root key than the one in force.
+    pub(super) fn is_auto_seal_outdated(&self) -> Result<bool, SealError> {
+        let Some(seal) = self.auto_seal()? else { return Ok(false) };
+        let held = self.ctx().keys()?;
+        let key = self.ctx().begin()?.get(&keys::auto_unseal_key()).map_err(WriteError::from)?.and_then(UnsealKey::new);
+        Ok(key.and_then(|key| seal.open_root_key(&key)).is_some_and(|root| root != held.root))
     }
 }
 

@@ -248,7 +248,7 @@ async fn recovery_shares_and_the_key_are_replaced_apart() {
     let rekeyed = async |target| {
         let stored = node.seal.auto_seal().unwrap().unwrap().kept;
         let request = RekeyRequest { secret_shares: 1, secret_threshold: 1, target, ..RekeyRequest::default() };
-        let nonce = node.seal.rekey_start(&request).unwrap().nonce;
+        let nonce = node.seal.rekey_start(&request).await.unwrap().nonce;
         let share = |n: usize| ShareRequest { key: Some(old.recovery_keys[n].clone()), nonce: nonce.clone() };
         node.seal.rekey_update(&share(0)).await.unwrap();
         let RekeyResponse::Done { keys, .. } = node.seal.rekey_update(&share(1)).await.unwrap() else { panic!("two are enough") };

@@ -10,6 +10,7 @@ use futures::future::OptionFuture;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use super::WrappedUnsealKey;
 use crate::node::seal::metrics::AUTO_UNSEAL_FAILING;
 use crate::node::seal::stored::UnsealKey;
 use crate::node::seal::{Seal, SealError};
@@ -96,6 +97,12 @@ impl Seal {
         if leads && self.auto.migrates.load(Ordering::Relaxed) && self.migration()?.is_some() {
             return self.renew_auto_seal(&self.seals.current).await;
         }
+        if leads
+            && self.is_auto_seal_outdated()?
+            && let Some(unsealer) = self.required_unsealer()?
+        {
+            return self.renew_auto_seal(unsealer).await;
+        }
         if is_due { self.check_unsealer(leads).await } else { Ok(()) }
     }
 
@@ -114,10 +121,22 @@ impl Seal {
                     tracing::warn!("sealed: {migration}");
                     return Ok(());
                 }
-                self.auto_seal()?.map(|seal| seal.kept)
+                let Some(seal) = self.auto_seal()? else { return Ok(()) };
+                // Only one of the two root keys may open the stored keyring.
+                if let Some(next) = &seal.next
+                    && self.unseal_with_wrapped(&next.kept).await.is_ok()
+                    && !self.ctx.is_sealed()
+                {
+                    return Ok(());
+                }
+                Some(seal.kept)
             }
         };
         let Some(kept) = kept else { return Ok(()) };
+        self.unseal_with_wrapped(&kept).await
+    }
+
+    async fn unseal_with_wrapped(self: &Arc<Self>, kept: &WrappedUnsealKey) -> Result<(), SealError> {
         let Some(unsealer) = self.seals.keeper(&kept.kind, &kept.name) else { return Ok(()) };
         let Some(key) = unsealer.decrypt(&kept.wrapped).await.map_err(SealError::Failed)? else { return Ok(()) };
         let key = UnsealKey::new(key).ok_or_else(|| SealError::failed("the decrypted auto-unseal key is invalid"))?;

@@ -1,0 +1,215 @@
+//! The replacement of the root key, with standbys, all kinds of secondaries, auto-unseal, backups and failovers.
+
+use std::fs;
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use crate::support::roles::{TIMEOUT, put, read};
+use crate::support::snapshots::snapshot;
+use coffer_testkit::cluster::dr::{self, add_dr_secondary};
+use coffer_testkit::cluster::performance::{self, API, activate, activation_token, wait_until_equal};
+use coffer_testkit::cluster::{Cluster, Node, Set};
+use coffer_testkit::wait_until;
+
+const REKEY: &str = "sys/rekey";
+
+fn begin(node: &Node, root: &str, family: &str) -> (u16, Value) {
+    let request = json!({ "secret_shares": 1, "secret_threshold": 1, "require_verification": true, "replace_root_key": true });
+    node.put(&format!("{family}/init"), root, &request).unwrap()
+}
+
+/// Replaces the root key, and the keys of `cluster`. Returns the last response.
+fn replace_root_key(cluster: &mut Cluster, family: &str) -> Value {
+    let (node, root) = (cluster.active(), &cluster.root);
+    let (code, attempt) = begin(node, root, family);
+    assert_eq!((code, &attempt["replaces_root_key"]), (200, &json!(true)), "{attempt}");
+    let provide = |key: &String| node.put_ok(&format!("{family}/update"), root, &json!({ "key": key, "nonce": attempt["nonce"] }));
+    let issued = cluster.keys.iter().map(provide).find(|response| response["complete"] == true).unwrap();
+    let key = issued["keys_base64"][0].as_str().unwrap().to_owned();
+    let verified = node.put_ok(&format!("{family}/verify"), root, &json!({ "key": key, "nonce": issued["verification_nonce"] }));
+    cluster.keys = vec![key];
+    verified
+}
+
+fn epoch(node: &Node, token: &str) -> u64 {
+    node.get("sys/key-status", token).unwrap().1["data"]["root_key_epoch"].as_u64().unwrap_or(0)
+}
+
+fn seal_count(node: &Node) -> usize {
+    fs::read_to_string(node.log_path()).unwrap().matches("must be unsealed again").count()
+}
+
+fn start_with_static_seal(folder: &Path, name: &str, size: usize) -> Cluster {
+    let file = folder.join(format!("{name}.key"));
+    fs::write(&file, [name.as_bytes()[0]; 32]).unwrap();
+    let seal = format!("seal \"static\" {{\n  current_key_id = \"one\"\n  current_key = \"file://{}\"\n}}", file.display());
+    Cluster::start_with(folder, name, size, |node| node.configure("storage \"raft\" {", &format!("{seal}\nstorage \"raft\" {{")))
+}
+
+#[track_caller]
+fn wait_for_value(node: &Node, token: &str, name: &str) {
+    wait_until(&format!("{} has {name}", node.name), TIMEOUT, || read(node, token, name).as_deref() == Some(name));
+}
+
+#[test]
+fn an_earlier_backup_restores_under_the_new_keys_and_the_old_keys_open_no_later_one() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut primary = performance::start_primary(folder.path());
+    let secondary = Cluster::start(folder.path(), "secondary", 1);
+    let root = primary.root.clone();
+    let tester = activate(primary.active(), &root, &secondary, "secondary");
+    let [before, after] = ["before.snap", "after.snap"].map(|name| folder.path().join(name).display().to_string());
+    put(primary.active(), &root, "before", "before");
+    let batch = primary.active().put_ok("auth/token/create", &root, &json!({ "type": "batch", "policies": ["default"] }));
+    let batch = batch["auth"]["client_token"].as_str().unwrap();
+    snapshot(primary.active(), &root, &["save", &before], 0);
+    // This cluster has what a stolen site has: the old root key.
+    let mut thief = Cluster::start(folder.path(), "thief", 1);
+    snapshot(&thief.nodes[0], &thief.root, &["restore", "-force", &before], 0);
+    thief.nodes[0].kill();
+    thief.restart(0, &primary.keys);
+    wait_for_value(&thief.nodes[0], &root, "before");
+
+    replace_root_key(&mut primary, REKEY);
+    let node = primary.active();
+    let rejects_batch_token = || node.get("auth/token/lookup-self", batch).is_some_and(|(code, _)| code == 403);
+    wait_until("the key of batch tokens is replaced", TIMEOUT, rejects_batch_token);
+    put(node, &root, "after", "after");
+    snapshot(node, &root, &["save", &after], 0);
+    assert!(snapshot(&thief.nodes[0], &root, &["restore", &after], 2).contains("different set of unseal keys"));
+    snapshot(node, &root, &["verify", &before], 0);
+
+    assert!(snapshot(node, &root, &["restore", &before], 0).contains("The present root key and unseal keys stay valid"));
+    wait_until("the secondary has the backup", TIMEOUT, || read(&secondary.nodes[0], &tester, "after").is_none());
+    wait_until("the restored key of batch tokens is replaced", TIMEOUT, rejects_batch_token);
+    wait_until_equal(node, &secondary.nodes[0]);
+    let keys = primary.keys.clone();
+    for mut cluster in [primary, secondary] {
+        cluster.nodes[0].kill();
+        cluster.restart(0, &keys);
+        wait_for_value(&cluster.nodes[0], &performance::wait_for_login(&cluster.nodes[0]), "before");
+    }
+}
+
+#[test]
+fn a_secondary_that_was_away_or_revoked_keeps_its_data_and_fetches_the_keys() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut primary = performance::start_primary(folder.path());
+    let (mut away, revoked) = (start_with_static_seal(folder.path(), "away", 1), Cluster::start(folder.path(), "revoked", 1));
+    let root = primary.root.clone();
+    let away_token = activate(primary.active(), &root, &away, "away");
+    let revoked_token = activate(primary.active(), &root, &revoked, "revoked");
+    primary.active().put_ok(&format!("{API}/primary/revoke-secondary"), &root, &json!({ "id": "revoked" }));
+    away.nodes[0].kill();
+    let verified = replace_root_key(&mut primary, REKEY);
+    assert!(verified["warnings"].to_string().contains("away"), "{verified}");
+    replace_root_key(&mut primary, REKEY);
+    assert_eq!(epoch(primary.active(), &root), 2);
+    put(primary.active(), &root, "after", "after");
+
+    // Its local token proves that a site has kept its data.
+    for _ in 0..2 {
+        away.restart(0, &[]);
+        wait_for_value(&away.nodes[0], &away_token, "after");
+        away.nodes[0].kill();
+    }
+    let token = activation_token(primary.active(), &root, "revoked");
+    revoked.nodes[0].put_ok(&format!("{API}/secondary/update-primary"), &revoked_token, &json!({ "token": token }));
+    wait_for_value(&revoked.nodes[0], &revoked_token, "after");
+    assert_eq!(seal_count(&away.nodes[0]) + seal_count(&revoked.nodes[0]), 0);
+}
+
+#[test]
+fn a_primary_returns_to_the_keys_of_a_successor_that_lacks_the_replacement() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut first = performance::start_primary(folder.path());
+    let mut second = Cluster::start(folder.path(), "second", 1);
+    let (root, old_keys) = (first.root.clone(), first.keys.clone());
+    let tester = activate(first.active(), &root, &second, "second");
+    wait_until_equal(first.active(), &second.nodes[0]);
+    second.nodes[0].kill();
+    replace_root_key(&mut first, REKEY);
+    first.active().put_ok("cubbyhole/local", &root, &json!({ "v": "kept" }));
+    first.nodes[0].kill();
+
+    second.restart(0, &old_keys);
+    second.nodes[0].put_ok(&format!("{API}/secondary/promote"), &tester, &json!({ "force": true }));
+    performance::wait_for_role(&second.nodes[0], "primary");
+    put(&second.nodes[0], &tester, "after", "after");
+    let new_keys = first.keys.clone();
+    first.restart(0, &new_keys);
+    let node = &first.nodes[0];
+    wait_until("the former primary is fenced", TIMEOUT, || !performance::status(node)["fenced_by_generation"].is_null());
+    node.put_ok(&format!("{API}/primary/demote"), &root, &json!({}));
+    let token = activation_token(&second.nodes[0], &tester, "first");
+    node.put_ok(&format!("{API}/secondary/update-primary"), &root, &json!({ "token": token }));
+    wait_for_value(node, &root, "after");
+    first.nodes[0].kill();
+    first.restart(0, &old_keys);
+    assert_eq!(first.nodes[0].get("cubbyhole/local", &root).unwrap().1["data"]["v"], "kept");
+}
+
+#[test]
+fn no_root_key_is_replaced_while_a_stolen_site_may_have_the_certificate_of_a_member() {
+    let folder = tempfile::tempdir().unwrap();
+    let [mut primary, _stolen, mut away, filtered] =
+        Set::new(folder.path()).secondary("stolen").secondary("away").filtered("filtered", "other/").start();
+    let (root, keys) = (primary.root.clone(), primary.keys.clone());
+    let node = primary.active();
+    let report = |id: &str| node.put(&format!("{API}/primary/compromised"), &root, &json!({ "id": id })).unwrap();
+    assert!(report("stolen").1.to_string().contains("revoke it first"));
+    assert!(report("typo").1.to_string().contains("has revoked no site"));
+    away.nodes[0].kill();
+    node.put_ok(&format!("{API}/primary/revoke-secondary"), &root, &json!({ "id": "stolen" }));
+    let members = report("stolen").1["data"]["members"].clone();
+    assert_eq!((&members["away"]["exposed"], &members["filtered"]["exposed"]), (&json!(true), &json!(false)), "{members}");
+    assert_eq!(members["filtered"]["fingerprint"], performance::status(&filtered.nodes[0])["site_fingerprint"]);
+    let (code, refusal) = begin(node, &root, REKEY);
+    assert!(code == 503 && refusal.to_string().contains(r#"the certificate of \"away\""#), "{code} {refusal}");
+    let unverified = node.put("sys/rekey/init", &root, &json!({ "secret_shares": 1, "secret_threshold": 1 })).unwrap();
+    assert!(unverified.1.to_string().contains("requires verification"), "{unverified:?}");
+
+    away.restart(0, &keys);
+    performance::wait_for_streaming(&away.nodes[0]);
+    assert_eq!(report("stolen").1["data"]["members"]["away"]["exposed"], false);
+    replace_root_key(&mut primary, REKEY);
+    put(primary.active(), &root, "after", "after");
+    for site in [&away, &filtered] {
+        wait_for_value(&site.nodes[0], &site.token, "after");
+    }
+    assert_eq!(primary.active().get(&format!("{API}/primary/compromised"), &root).unwrap().1["data"]["root_key_exposed"], false);
+}
+
+mod heavy {
+    use super::*;
+
+    #[test]
+    fn all_nodes_stay_unsealed_and_unseal_themselves_afterwards() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut primary = start_with_static_seal(folder.path(), "primary", 2);
+        let secondary = Cluster::start(folder.path(), "secondary", 2);
+        let mut copy = start_with_static_seal(folder.path(), "copy", 2);
+        let root = primary.root.clone();
+        primary.active().put_ok("sys/mounts/secret", &root, &json!({ "type": "kv", "options": { "version": "2" } }));
+        performance::enable_primary(&primary, &json!({}));
+        let tester = activate(primary.active(), &root, &secondary, "secondary");
+        add_dr_secondary(secondary.active(), &tester, &copy, "copy");
+        assert!(begin(primary.active(), &root, REKEY).1.to_string().contains("-target=recovery"));
+
+        replace_root_key(&mut primary, "sys/rekey-recovery-key");
+        put(primary.active(), &root, "after", "after");
+        secondary.nodes.iter().for_each(|node| wait_for_value(node, &tester, "after"));
+        dr::wait_until_equal(secondary.active(), copy.active());
+        let nodes = primary.nodes.iter().chain(&secondary.nodes).chain(&copy.nodes);
+        assert_eq!(nodes.map(seal_count).sum::<usize>(), 0);
+        assert!(!fs::read_to_string(copy.active().log_path()).unwrap().contains("filled again"));
+
+        for cluster in [&mut primary, &mut copy] {
+            cluster.nodes.iter_mut().for_each(Node::kill);
+            cluster.nodes.iter_mut().for_each(Node::start);
+        }
+        primary.nodes.iter().for_each(|node| wait_for_value(node, &root, "after"));
+        wait_until("the copy unseals itself", TIMEOUT, || copy.nodes.iter().all(|node| node.health() == 472));
+    }
+}
