@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use coffer_types::RowKey;
 
+/// Prefix of the former values. The path of their row follows, then a zero byte and the stamp of the change.
+pub const FORMER_VALUES: &str = "sys/history/value/";
+
 /// The caller that made a change. All fields are empty for logins and background work.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -12,7 +12,7 @@ mod placement;
 mod txn;
 mod value;
 
-pub use history_notes::{Author, HistoryNotes};
+pub use history_notes::{Author, FORMER_VALUES, HistoryNotes};
 pub use keyring::{Keyring, KeyringError, TermInfo};
 pub use mount_storage::{PORTABLE_ROWS, Page, Storage};
 pub use placement::Placement;

@@ -3,6 +3,7 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::history_notes::FORMER_VALUES;
 use super::{BarrierError, Placement, Txn};
 use coffer_types::limits::PAGE_NAMES_MAX;
 use coffer_types::{KeyPrefix, MountId, Revision, RowKey, Scope, Secret};
@@ -159,6 +160,16 @@ impl<'t> Storage<'t> {
     pub fn purge(&mut self, name: &str) {
         let key = self.key(name);
         self.txn.history_notes().purged.insert(key);
+    }
+
+    /// Reports whether the history has a change of `name`.
+    ///
+    /// # Errors
+    /// If the store cannot be read.
+    pub fn is_in_history(&self, name: &str) -> Result<bool, BarrierError> {
+        let key = self.key(name);
+        let former_values = KeyPrefix::new(key.scope, format!("{FORMER_VALUES}{}\0", key.path));
+        Ok(!self.txn.stored_paths(&former_values, None, 1)?.is_empty())
     }
 
     /// Marks the writes of the request as new key material or a revocation: see [`Txn::mark_critical`].

@@ -70,7 +70,7 @@ const HISTORY: HistoryRows = &[
     ("role-id/", RowKind::Exempt(Exception::Derived)),
     ("former/", RowKind::Exempt(Exception::Derived)),
     ("due/", RowKind::Exempt(Exception::Derived)),
-    ("gone/", RowKind::Exempt(Exception::Derived)),
+    ("gone/", RowKind::Part),
     (hashes::ROW, RowKind::Exempt(Exception::InternalKey)),
 ];
 

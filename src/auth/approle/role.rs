@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::hashes::Hashes;
+use super::secret_id::SecretIds;
 use super::sweep;
 use crate::cidr;
 use crate::roles::{name_in_path, row};
@@ -11,7 +12,7 @@ use crate::token_fields::{self, TokenFields};
 use coffer_crypto::Entropy;
 use coffer_crypto::entropy::random_uuid;
 use coffer_sdk::undo::{Undo, UndoOutcome};
-use coffer_sdk::{BarrierError, Call, EngineError, FieldData, Mount, Reply, Storage};
+use coffer_sdk::{BarrierError, Call, EngineError, FieldData, Mount, Page, Reply, Storage};
 use coffer_types::{Timestamp, fields_of};
 
 /// Stored role.
@@ -209,18 +210,43 @@ pub(super) fn undo(undo: &mut Undo<'_>) -> Result<UndoOutcome, EngineError> {
     if let Some(latest) = Role::load(&mut undo.latest, undo.name)? {
         role.role_id = undo.credential("role ID", role.role_id, latest.role_id);
     }
-    if current.as_ref().is_none_or(|current| current.uid != role.uid) {
-        undo.note("its former secret IDs stay destroyed");
-        role.uid = random_uuid(undo.mount.entropy.as_ref());
-        role.former_key.clear();
+    let has_same_uid = current.as_ref().is_some_and(|current| current.uid == role.uid);
+    if !has_same_uid && !restore_secret_ids(undo, &role, current.as_ref())? {
+        role.uid = current.as_ref().map_or_else(|| random_uuid(undo.mount.entropy.as_ref()), |current| current.uid.clone());
+        role.former_key = current.as_ref().map(|current| current.former_key.clone()).unwrap_or_default();
+        role.local_secret_ids = current.as_ref().unwrap_or(&role).local_secret_ids;
     }
-    if let Some(current) = &current {
-        role.uid.clone_from(&current.uid);
-        role.local_secret_ids = current.local_secret_ids;
-        if fields_of(current) == fields_of(&role) {
-            return Ok(UndoOutcome::Unchanged);
-        }
+    if current.as_ref().is_some_and(|current| fields_of(current) == fields_of(&role)) {
+        return Ok(UndoOutcome::Unchanged);
     }
     role.save(undo.call, &mut undo.current, undo.name, current.as_ref())?;
     Ok(UndoOutcome::Restored)
+}
+
+/// Makes the secret IDs of the deleted role `former` valid again, if the operator has named it. Reports whether it did.
+fn restore_secret_ids(undo: &mut Undo<'_>, former: &Role, current: Option<&Role>) -> Result<bool, EngineError> {
+    // Only their own sites know whether there are local ones.
+    let may_have_secret_ids = |role: &Role, storage: &mut Storage<'_>| -> Result<bool, BarrierError> {
+        Ok(role.local_secret_ids || !SecretIds::of(role).list(storage, &Page { after: None, limit: 1 })?.is_empty())
+    };
+    let Some(deletion) = sweep::retained_deletion(&mut undo.current, former)? else {
+        undo.note("its former secret IDs stay destroyed");
+        return Ok(false);
+    };
+    if !may_have_secret_ids(former, &mut undo.current)? {
+        return Ok(false);
+    }
+    if !undo.includes_credentials {
+        undo.report.omit("its former secret IDs return only if include_credentials names this path");
+        return Ok(false);
+    }
+    if let Some(current) = current {
+        if may_have_secret_ids(current, &mut undo.current)? {
+            undo.report.omit("its former secret IDs would replace the present ones: delete the role first");
+            return Ok(false);
+        }
+        sweep::mark_role_deleted(&mut undo.current, current, undo.call.now);
+    }
+    undo.current.delete(&deletion);
+    Ok(true)
 }

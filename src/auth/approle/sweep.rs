@@ -1,4 +1,6 @@
 //! Deletes expired secret IDs, and those of deleted roles, in batches. Finds them in index rows, without a full scan.
+//!
+//! The secret IDs of a deleted role stay while the history has the deletion, so that an undo can return them.
 
 use super::role::Role;
 use super::secret_id::{LOCAL, SecretIds};
@@ -22,6 +24,14 @@ const GONE: [(&str, &str, u64); 2] = [("gone/shared/", "", 0), ("gone/local/", L
 pub(super) fn mark_role_deleted(storage: &mut Storage<'_>, role: &Role, now: Timestamp) {
     let (folder, ..) = GONE[usize::from(role.local_secret_ids)];
     storage.put_json(&format!("{folder}{:016x}.{}", now.0, role.uid), &true);
+}
+
+/// Returns the index row of the deleted `role`, unless its secret IDs may have been deleted.
+pub(super) fn retained_deletion(storage: &mut Storage<'_>, role: &Role) -> Result<Option<String>, BarrierError> {
+    let (folder, ..) = GONE[usize::from(role.local_secret_ids)];
+    let name = storage.list_all(folder)?.into_iter().find(|name| split_row(name).is_some_and(|(_, uid)| uid == role.uid));
+    let Some(row) = name.map(|name| format!("{folder}{name}")) else { return Ok(None) };
+    Ok(storage.is_in_history(&row)?.then_some(row))
 }
 
 /// Deletes the first batch now. The periodic function deletes the rest.
@@ -73,6 +83,9 @@ fn of_gone_roles(
             break;
         }
         let Some((at, role_uid)) = split_row(&name) else { continue };
+        if storage.is_in_history(&format!("{noted}{name}"))? {
+            continue;
+        }
         *left -= SecretIds::new(root, role_uid).clear(storage, *left)?;
         if *left > 0 && may_forget(at) {
             storage.delete(&format!("{noted}{name}"));

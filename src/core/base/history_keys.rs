@@ -6,11 +6,11 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::{identity_keys, keys};
+use coffer_barrier::FORMER_VALUES;
 use coffer_types::{KeyPrefix, RowKey, Scope, Timestamp};
 
 /// Prefix of all rows of the history.
 pub const OWN: &str = "sys/history/";
-const VALUES: &str = "sys/history/value/";
 const CHANGES: &str = "sys/history/change/";
 const HORIZONS: &str = "sys/history/horizon/";
 
@@ -77,17 +77,17 @@ pub fn horizons(scope: Scope) -> KeyPrefix {
 
 /// The value that `row` had before the change `stamp`. The separator keeps these keys in the order of their rows.
 pub fn former_value(row: &RowKey, stamp: Stamp) -> RowKey {
-    RowKey::new(row.scope, format!("{VALUES}{}\0{stamp}", row.path))
+    RowKey::new(row.scope, format!("{FORMER_VALUES}{}\0{stamp}", row.path))
 }
 
 /// The former values of all rows whose paths begin with `prefix`.
 pub fn former_values(scope: Scope, prefix: &str) -> KeyPrefix {
-    KeyPrefix::new(scope, [VALUES, prefix].concat())
+    KeyPrefix::new(scope, [FORMER_VALUES, prefix].concat())
 }
 
 /// Reverses [`former_value`].
 pub fn split_former_value(path: &str) -> Option<(&str, Stamp)> {
-    let (row, stamp) = path.strip_prefix(VALUES)?.rsplit_once('\0')?;
+    let (row, stamp) = path.strip_prefix(FORMER_VALUES)?.rsplit_once('\0')?;
     Some((row, Stamp::parse(stamp)?))
 }
 

@@ -294,19 +294,37 @@ async fn a_former_password_returns_only_when_it_is_named() {
 }
 
 #[tokio::test]
-async fn a_deleted_role_returns_without_its_secret_ids() {
+async fn a_deleted_role_returns_with_its_unspent_secret_ids_only_if_it_is_named() {
     let test = Fixture::new().await;
-    test.put("auth/approle/role/app", json!({"role_id": "id"})).await;
-    let new_login =
-        async || json!({"role_id": "id", "secret_id": test.put("auth/approle/role/app/secret-id", json!({})).await["secret_id"]});
-    let former_login = new_login().await;
+    let role = "auth/approle/role/app";
+    test.put(role, json!({"role_id": "id"})).await;
+    let new_login = async || json!({"role_id": "id", "secret_id": test.put(&format!("{role}/secret-id"), json!({})).await["secret_id"]});
+    let logs_in = async |login: &Value| test.call(Update, "auth/approle/login", login.clone()).await.is_ok();
+    let (valid, destroyed) = (new_login().await, new_login().await);
     let from = test.mark();
-    test.script_delete("auth/approle/role/app").await;
-    assert_has(&test.undo(&from, json!({})).await["auth/approle/role/app"], "stay destroyed");
-    assert!(test.call(Update, "auth/approle/login", former_login).await.is_err());
-    let login = new_login().await;
+    test.put(&format!("{role}/secret-id/destroy"), destroyed.clone()).await;
+    test.script_delete(role).await;
     test.put("auth/approle/tidy/secret-id", json!({})).await;
-    test.put("auth/approle/login", login).await;
+    assert_has(&test.undo(&from, json!({})).await[role], "only if include_credentials");
+    assert!(!logs_in(&valid).await);
+
+    test.undo(&from, json!({ "include_credentials": role })).await;
+    test.put("auth/approle/tidy/secret-id", json!({})).await;
+    assert!(logs_in(&valid).await && !logs_in(&destroyed).await);
+}
+
+#[tokio::test]
+async fn former_secret_ids_replace_no_present_ones() {
+    let test = Fixture::new().await;
+    let role = "auth/approle/role/app";
+    test.put(role, json!({"role_id": "id"})).await;
+    test.put(&format!("{role}/secret-id"), json!({})).await;
+    let from = test.mark();
+    test.script_delete(role).await;
+    test.undo(&from, json!({})).await;
+    let present = test.put(&format!("{role}/secret-id"), json!({})).await["secret_id"].clone();
+    assert_has(&test.undo(&from, json!({ "include_credentials": role })).await[role], "would replace the present ones");
+    test.put("auth/approle/login", json!({ "role_id": "id", "secret_id": present })).await;
 }
 
 /// Policies decide by that path who may see and undo the object.
