@@ -66,6 +66,13 @@ pub trait MountDirectory: Send + Sync + 'static {
     fn rotated_path(&self, _mount_id: &str, _task: &ExternalTask) -> Result<Option<String>, EngineError> {
         Ok(None)
     }
+    /// Stores the error of a task that rotates a root credential with its configuration, or removes it after a success.
+    ///
+    /// # Errors
+    /// If storage cannot be read.
+    fn record_rotation(&self, _mount_id: &str, _task: &ExternalTask, _error: Option<&EngineError>, _txn: &mut Txn) -> Result<(), EngineError> {
+        Ok(())
+    }
     /// Returns what the external plugin of this mount grants to a token now. `None` for built-in methods.
     ///
     /// # Errors

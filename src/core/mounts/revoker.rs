@@ -13,6 +13,8 @@ use crate::base::keys;
 use crate::base::portable::is_portable;
 use coffer_barrier::Txn;
 use coffer_plugin::TokenRenewal;
+use coffer_sdk::root_rotation::record_outcome;
+use coffer_sites::Action;
 use coffer_sdk::{
     AlarmClock, Backend, EngineError, EngineKind, ExternalTask, Grant, LeaseSpec, LeaseTtls, PeriodicContext, RenewalRequest,
 };
@@ -90,6 +92,16 @@ impl MountDirectory for MountTable {
     fn rotated_path(&self, mount_id: &str, task: &ExternalTask) -> Result<Option<String>, EngineError> {
         let table = self.router()?;
         Ok(of(&table, mount_id).and_then(|(_, (_, engine))| engine.engine().rotated_path(task)))
+    }
+
+    fn record_rotation(&self, mount_id: &str, task: &ExternalTask, error: Option<&EngineError>, txn: &mut Txn) -> Result<(), EngineError> {
+        let table = self.router()?;
+        let Some((mounted, (kind, engine))) = of(&table, mount_id) else { return Ok(()) };
+        let mount = &mounted.mount;
+        // The reason of a failure may be that writes are paused.
+        let is_writable = self.context.permits(Action::WriteAtOnce, mount.scope).is_ok();
+        let Some(path) = engine.engine().rotated_path(task).filter(|_| is_writable || error.is_none()) else { return Ok(()) };
+        Ok(record_outcome(&mut txn.storage(&mount.id, mount.scope, kind.local), &path, error)?)
     }
 
     fn limits(&self, mount_id: &str, path: &str) -> Option<TtlLimits> {

@@ -100,6 +100,7 @@ impl RotationJob {
             self.scheduled = self.schedule.due(now, now);
         }
         (self.due, self.task, self.failures) = (self.scheduled, None, 0);
+        self.error.take_if(|_| self.schedule == Schedule::default() && previous != self.schedule);
         Ok(())
     }
 
@@ -134,7 +135,7 @@ impl RotationJob {
         let status = [
             ("next_vault_rotation", self.is_active().then(|| time(self.due))),
             ("last_scheduled_rotation", self.rotated.map(time)),
-            ("last_rotation_error", self.error.clone().filter(|_| self.schedule != Schedule::default())),
+            ("last_rotation_error", self.error.clone()),
         ];
         data.extend(status.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?.into()))));
         data
@@ -240,5 +241,17 @@ pub fn record_failure(
         (job.failures, job.error) = (job.failures.saturating_add(1), Some(error.to_string()));
     }
     job.store(storage, path);
+    Ok(())
+}
+
+/// Stores the outcome of a rotation that a client has requested for the configuration at `path`.
+///
+/// # Errors
+/// If storage fails.
+pub fn record_outcome(storage: &mut Storage<'_>, path: &str, error: Option<&EngineError>) -> Result<(), BarrierError> {
+    let error = error.map(ToString::to_string);
+    if let Some(job) = RotationJob::load(storage, path)?.filter(|job| job.error != error) {
+        storage.put_json(&[JOBS, path].concat(), &RotationJob { error, ..job });
+    }
     Ok(())
 }

@@ -225,6 +225,7 @@ impl LeaseManager {
                 drop(row_lock);
                 return self.complete_lease(id, &stored, &internal).await.map(|()| data);
             }
+            self.mounts.record_rotation(&stored.mount_id, &stored.intent, None, &mut txn)?;
             Self::end_intent(&mut txn, id, &stored);
             if self.ctx.commit_with_lock(txn, now, &mut row_lock).await.map_err(EngineError::from)?.is_some() {
                 return Ok(data);
@@ -267,6 +268,7 @@ impl LeaseManager {
                 stored.failures += 1;
                 stored.due_ms = now.0 + self.retry_delay_ms(stored.failures);
                 Self::write_intent(txn, id, &stored);
+                self.mounts.record_rotation(&stored.mount_id, &stored.intent, Some(error), txn)?;
             }
             Ok(())
         });

@@ -61,6 +61,8 @@ fn wrong_statements_a_shared_account_and_a_repeated_configuration_lock_nothing_o
     server.sql_as("manager", "first", "CREATE ROLE other").unwrap();
     node.put_ok(DATABASE, root, &json!({"root_rotation_statements": "ALTER ROLE other PASSWORD '{{password}}'"}));
     assert!(rotation_error(&cluster).contains("Both passwords are kept"));
+    let last_error = || crate::support::root_rotation::read(node, root, DATABASE, "last_rotation_error");
+    assert!(last_error().to_string().contains("Both passwords are kept"), "{}", last_error());
     check_login(node, root);
 
     node.put_ok(DATABASE, root, &json!({"root_rotation_statements": "ALTER ROLE \"{{username}}\" PASSWORD '{{password}} '"}));
@@ -69,6 +71,7 @@ fn wrong_statements_a_shared_account_and_a_repeated_configuration_lock_nothing_o
 
     node.put_ok(DATABASE, root, &json!({"root_rotation_statements": []}));
     node.put_ok(ROTATE, root, &json!({}));
+    assert!(last_error().is_null(), "{}", last_error());
     let response = node.put_ok(DATABASE, root, &json!({"password": "first", "rotation_period": "24h", "verify_connection": false}));
     assert!(response["warnings"].to_string().contains("the rotated one is kept"), "{response}");
     check_login(node, root);
