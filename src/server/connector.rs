@@ -2,41 +2,46 @@
 //!
 //! Not here: their protocols (`engines`, `auth`), connections between nodes and clusters (`cluster`).
 
+use std::error::Error as _;
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use http::Uri;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::dns::Name;
+use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::version::{TLS12, TLS13};
 use rustls_pki_types::ServerName;
 use tokio::net::{TcpStream, UdpSocket, lookup_host};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
+use tower::{ServiceExt as _, service_fn};
 
-use super::http_proxy::HttpProxy;
+use super::http_client::HttpClients;
 use super::join_client::trusted_by_system;
-use coffer_sdk::external::{ConnectionStream, Connector, ExternalError, HttpConnection, HttpRoute, TlsTrust, TlsVersions, host_and_port};
+use coffer_sdk::external::{ConnectionStream, Connector, ExternalError, HttpRequest, HttpResponse, TlsTrust, TlsVersions};
 use coffer_tls::{self as tls, ClientIdentity, TrustedServers};
-use coffer_types::http_proxy::proxy_for;
 use coffer_types::pem;
 
 /// Timeout for connecting, and for the TLS handshake.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 
 /// Connector that uses this system's network.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Network;
+#[derive(Default)]
+pub struct Network {
+    http: HttpClients,
+}
 
 #[async_trait]
 impl Connector for Network {
     async fn connect(&self, host: &str, port: u16) -> Result<Box<dyn ConnectionStream>, ExternalError> {
         let failed = |error: &dyn std::fmt::Display| ExternalError::new(format!("{host}:{port}: {error}"));
-        let connected = timeout(CONNECT_MAX, TcpStream::connect((host, port))).await;
-        let stream = connected.map_err(|_| failed(&"connection timed out"))?.map_err(|error| failed(&error))?;
-        stream.set_nodelay(true).map_err(|error| failed(&error))?;
-        Ok(Box::new(stream))
+        let addresses = self.resolve(host).await?.into_iter().map(|address| SocketAddr::new(address, port));
+        Ok(Box::new(dial(addresses.collect(), CONNECT_MAX).await.map_err(|error| failed(&error))?))
     }
 
     async fn connect_udp(&self, host: &str, port: u16) -> Result<UdpSocket, ExternalError> {
@@ -48,12 +53,8 @@ impl Connector for Network {
         Ok(socket)
     }
 
-    async fn connect_http(&self, url: &Uri) -> Result<HttpConnection, ExternalError> {
-        if let Some((variable, proxy)) = proxy_for(url, &|name| std::env::var(name).ok()) {
-            return HttpProxy::parse(variable, &proxy)?.connect(self, url).await;
-        }
-        let (host, port) = host_and_port(url);
-        Ok(HttpConnection { stream: self.connect(&host, port).await?, route: HttpRoute::Direct })
+    async fn send_http(&self, request: HttpRequest, trust: &TlsTrust) -> Result<HttpResponse, ExternalError> {
+        self.http.send(request, trust).await
     }
 
     async fn secure(
@@ -62,16 +63,12 @@ impl Connector for Network {
         host: &str,
         trust: &TlsTrust,
     ) -> Result<Box<dyn ConnectionStream>, ExternalError> {
-        let failed = |error: &dyn std::fmt::Display| ExternalError::new(format!("TLS to {host}: {error}"));
-        let name = if trust.name.is_empty() { host } else { &trust.name };
-        let name = ServerName::try_from(name.to_owned()).map_err(|error| failed(&error))?;
-        let config = config(trust).map_err(|error| failed(&error))?;
-        let secured = timeout(CONNECT_MAX, TlsConnector::from(Arc::new(config)).connect(name, stream)).await;
-        Ok(Box::new(secured.map_err(|_| failed(&"handshake timed out"))?.map_err(|error| failed(&error))?))
+        let config = config(trust).map_err(|error| tls_error(host, &error))?;
+        handshake(stream, host, &trust.name, Arc::new(config)).await
     }
 
     async fn shown_certificate(&self, stream: Box<dyn ConnectionStream>, host: &str, protocol: &str) -> Result<Vec<u8>, ExternalError> {
-        let failed = |error: &dyn std::fmt::Display| ExternalError::new(format!("TLS to {host}: {error}"));
+        let failed = |error: &dyn std::fmt::Display| tls_error(host, error);
         let name = ServerName::try_from(host.to_owned()).map_err(|error| failed(&error))?;
         let mut config = config(&TlsTrust { insecure_skip_verify: true, ..TlsTrust::default() }).map_err(|error| failed(&error))?;
         config.alpn_protocols = vec![protocol.as_bytes().to_vec()];
@@ -97,13 +94,46 @@ impl Connector for Network {
     }
 }
 
+/// Connects to the first of `addresses` that responds. They share `limit`, and IPv4 doesn't wait for IPv6 (RFC 8305).
+async fn dial(addresses: Vec<SocketAddr>, limit: Duration) -> Result<TcpStream, String> {
+    let resolver = service_fn(move |_: Name| std::future::ready(Ok::<_, io::Error>(addresses.clone().into_iter())));
+    let mut connector = HttpConnector::new_with_resolver(resolver);
+    connector.set_connect_timeout(Some(limit));
+    connector.set_nodelay(true);
+    // A URL without a port keeps those of the addresses.
+    connector.oneshot(Uri::from_static("http://resolved")).await.map(TokioIo::into_inner).map_err(|error| {
+        match error.source().and_then(|cause| cause.downcast_ref::<io::Error>()) {
+            Some(cause) if cause.kind() == io::ErrorKind::TimedOut => "connection timed out".to_owned(),
+            Some(cause) => cause.to_string(),
+            None => error.to_string(),
+        }
+    })
+}
+
+pub(super) fn tls_error(host: &str, error: &dyn std::fmt::Display) -> ExternalError {
+    ExternalError::new(format!("TLS to {host}: {error}"))
+}
+
+/// Starts TLS with a server that has a certificate for `name`, or for `host` if that is empty.
+pub(super) async fn handshake(
+    stream: Box<dyn ConnectionStream>,
+    host: &str,
+    name: &str,
+    config: Arc<ClientConfig>,
+) -> Result<Box<dyn ConnectionStream>, ExternalError> {
+    let failed = |error: &dyn std::fmt::Display| tls_error(host, error);
+    let name = ServerName::try_from(if name.is_empty() { host } else { name }.to_owned()).map_err(|error| failed(&error))?;
+    let secured = timeout(CONNECT_MAX, TlsConnector::from(config).connect(name, stream)).await;
+    Ok(Box::new(secured.map_err(|_| failed(&"handshake timed out"))?.map_err(|error| failed(&error))?))
+}
+
 /// Returns the name servers in the text of `resolv.conf`.
 fn name_servers(text: &str) -> Vec<SocketAddr> {
     let address = |line: &str| line.trim().strip_prefix("nameserver")?.split_whitespace().next()?.parse().ok();
     text.lines().filter_map(address).map(|address: IpAddr| SocketAddr::new(address, 53)).collect()
 }
 
-fn config(trust: &TlsTrust) -> Result<ClientConfig, String> {
+pub(super) fn config(trust: &TlsTrust) -> Result<ClientConfig, String> {
     let versions = match trust.versions {
         TlsVersions::All => rustls::DEFAULT_VERSIONS,
         TlsVersions::Only12 => &[&TLS12],
@@ -167,8 +197,8 @@ mod tests {
     }
 
     async fn asked(port: u16, trust: &TlsTrust) -> Result<u8, ExternalError> {
-        let stream = Network.connect("127.0.0.1", port).await?;
-        let mut stream = Network.secure(stream, "127.0.0.1", trust).await?;
+        let stream = Network::default().connect("127.0.0.1", port).await?;
+        let mut stream = Network::default().secure(stream, "127.0.0.1", trust).await?;
         let mut byte = [7];
         stream.write_all(&byte).await.map_err(ExternalError::new)?;
         stream.read_exact(&mut byte).await.map_err(ExternalError::new)?;
@@ -233,12 +263,12 @@ mod tests {
     async fn a_client_certificate_is_presented_for_supported_protocols() {
         let (port, pem) = echoing(|params| params.custom_extensions = vec![CustomExtension::new_acme_identifier(&[7; 32])]).await;
         let shown = async |protocol: &str| {
-            let stream = Network.connect("127.0.0.1", port).await?;
-            Network.shown_certificate(stream, "db.example", protocol).await
+            let stream = Network::default().connect("127.0.0.1", port).await?;
+            Network::default().shown_certificate(stream, "db.example", protocol).await
         };
         assert_eq!(shown("echo").await, Ok(pem::certificates(pem.as_bytes()).unwrap()[0].to_vec()));
         assert!(shown("other").await.is_err());
-        assert!(Network.resolve("127.0.0.1").await.is_ok_and(|addresses| addresses == [IpAddr::from([127, 0, 0, 1])]));
+        assert!(Network::default().resolve("127.0.0.1").await.is_ok_and(|addresses| addresses == [IpAddr::from([127, 0, 0, 1])]));
     }
 
     #[test]
@@ -250,7 +280,21 @@ mod tests {
     #[tokio::test]
     async fn connection_errors_contain_the_address() {
         let port = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port();
-        let refused = Network.connect("127.0.0.1", port).await.err().unwrap();
+        let refused = Network::default().connect("127.0.0.1", port).await.err().unwrap();
         assert!(refused.0.starts_with(&format!("127.0.0.1:{port}: ")), "{refused}");
+    }
+
+    #[tokio::test]
+    async fn the_second_address_is_tried_if_the_first_drops_packets() {
+        // A listener whose queue is full ignores further connections.
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let full = socket.listen(0).unwrap();
+        let silent = full.local_addr().unwrap();
+        let _queued = TcpStream::connect(silent).await.unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let working = listener.local_addr().unwrap();
+        assert_eq!(dial(vec![silent], Duration::from_millis(200)).await.unwrap_err(), "connection timed out");
+        assert_eq!(dial(vec![silent, working], Duration::from_secs(2)).await.unwrap().peer_addr().unwrap(), working);
     }
 }

@@ -12,7 +12,7 @@ use hyper_util::rt::TokioIo;
 use percent_encoding::percent_decode_str;
 use url::Url;
 
-use coffer_sdk::external::{ConnectionStream, Connector, ExternalError, HttpConnection, HttpRoute, TlsTrust, host_and_port};
+use coffer_sdk::external::{ConnectionStream, Connector, ExternalError, TlsTrust, host_and_port};
 
 /// An HTTP proxy.
 pub(super) struct HttpProxy {
@@ -20,7 +20,7 @@ pub(super) struct HttpProxy {
     host: String,
     port: u16,
     /// Value of the header `Proxy-Authorization`.
-    credentials: Option<HeaderValue>,
+    pub(super) credentials: Option<HeaderValue>,
 }
 
 impl HttpProxy {
@@ -48,21 +48,20 @@ impl HttpProxy {
         })
     }
 
-    /// Opens a connection for one request to `url`.
+    /// Opens a tunnel to the server of an `https` URL. Otherwise the connection ends at the proxy, which forwards the requests.
     ///
     /// # Errors
     /// If the proxy cannot be reached, or rejects the connection to the server.
-    pub(super) async fn connect(self, network: &dyn Connector, url: &Uri) -> Result<HttpConnection, ExternalError> {
+    pub(super) async fn connect(self, network: &dyn Connector, url: &Uri) -> Result<Box<dyn ConnectionStream>, ExternalError> {
         let mut stream = network.connect(&self.host, self.port).await?;
         if self.is_tls {
             stream = network.secure(stream, &self.host, &TlsTrust::default()).await?;
         }
         if url.scheme_str() != Some("https") {
-            return Ok(HttpConnection { stream, route: HttpRoute::ForwardingProxy { credentials: self.credentials } });
+            return Ok(stream);
         }
         let proxy = format!("proxy {}:{}", self.host, self.port);
-        let stream = self.tunnel(stream, url).await.map_err(|error| ExternalError(format!("{proxy}: {error}")))?;
-        Ok(HttpConnection { stream, route: HttpRoute::Direct })
+        self.tunnel(stream, url).await.map_err(|error| ExternalError(format!("{proxy}: {error}")))
     }
 
     async fn tunnel(self, stream: Box<dyn ConnectionStream>, url: &Uri) -> Result<Box<dyn ConnectionStream>, String> {
@@ -131,14 +130,13 @@ mod tests {
         let requests = proxy(&network);
         let connect = async |proxy: &str, url: &str| HttpProxy::parse("HTTPS_PROXY", proxy)?.connect(&network, &url.parse().unwrap()).await;
         let mut tunnel = connect("http://user:p%40ss@proxy.example:3128", "https://idp.example/keys").await.unwrap();
-        assert!(matches!(tunnel.route, HttpRoute::Direct));
         let mut byte = [7];
-        tunnel.stream.write_all(&byte).await.unwrap();
+        tunnel.write_all(&byte).await.unwrap();
         byte[0] = 0;
-        tunnel.stream.read_exact(&mut byte).await.unwrap();
+        tunnel.read_exact(&mut byte).await.unwrap();
         assert_eq!(byte, [7]);
-        let forwarded = connect("user:p%40ss@proxy.example:3128", "http://idp.example/keys").await.unwrap();
-        assert!(matches!(forwarded.route, HttpRoute::ForwardingProxy { credentials: Some(credentials) } if credentials.is_sensitive()));
+        connect("user:p%40ss@proxy.example:3128", "http://idp.example/keys").await.unwrap();
+        assert!(HttpProxy::parse("HTTP_PROXY", "user:p%40ss@proxy.example").unwrap().credentials.unwrap().is_sensitive());
         assert_eq!(*requests.lock(), ["CONNECT idp.example:443 HTTP/1.1"]);
         for (proxy, url, expected) in [
             (

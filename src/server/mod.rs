@@ -21,6 +21,7 @@ mod downgrade_guard;
 mod gauges;
 mod hardening;
 mod hsm;
+mod http_client;
 mod http_proxy;
 mod join_client;
 mod kubernetes_api;

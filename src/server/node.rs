@@ -110,7 +110,7 @@ impl Node {
             upstream,
             clock: Arc::new(SystemClock),
             entropy: Arc::new(OsEntropy),
-            connector: Arc::new(super::connector::Network),
+            connector: Arc::new(super::connector::Network::default()),
             me,
             identity: identity.clone(),
             join_client: Arc::new(HttpJoinClient { kubernetes: config.kubernetes.clone() }),

@@ -4,11 +4,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use http::Uri;
 use tokio::net::UdpSocket;
 
 use crate::base::NodeContext;
-use coffer_sdk::external::{ConnectionStream, Connector, ExternalError, HttpConnection, TlsTrust};
+use coffer_sdk::external::{ConnectionStream, Connector, ExternalError, HttpRequest, HttpResponse, TlsTrust};
 use coffer_types::Scope;
 
 pub(super) struct FencedConnector(pub Arc<NodeContext>);
@@ -30,8 +29,8 @@ impl Connector for FencedConnector {
         self.permitted().await?.connect_udp(host, port).await
     }
 
-    async fn connect_http(&self, url: &Uri) -> Result<HttpConnection, ExternalError> {
-        self.permitted().await?.connect_http(url).await
+    async fn send_http(&self, request: HttpRequest, trust: &TlsTrust) -> Result<HttpResponse, ExternalError> {
+        self.permitted().await?.send_http(request, trust).await
     }
 
     async fn secure(

@@ -14,10 +14,10 @@ use crate::base::portable::is_portable;
 use coffer_barrier::Txn;
 use coffer_plugin::TokenRenewal;
 use coffer_sdk::root_rotation::record_outcome;
-use coffer_sites::Action;
 use coffer_sdk::{
     AlarmClock, Backend, EngineError, EngineKind, ExternalTask, Grant, LeaseSpec, LeaseTtls, PeriodicContext, RenewalRequest,
 };
+use coffer_sites::Action;
 use coffer_types::{Scope, Timestamp, Ttl};
 
 #[async_trait]

@@ -1,16 +1,20 @@
-//! HTTP client for external servers: requests with a time limit, a size limit and retries. Does not follow redirects.
+//! HTTP requests to external servers, with a time limit, a size limit and retries. Redirects are not followed.
+//!
+//! Not here: the pool of connections (`server::http_client`).
 
+use std::fmt::Display;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use ::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, header};
+use ::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Uri, header};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Backoff, ConnectionStream, Connector, ExternalError, RetryAfter, TlsTrust};
+use super::{Backoff, Connector, ExternalError, RetryAfter, TlsTrust, host_and_port};
 
 /// Default timeout of a request.
 const CALL_MAX: Duration = Duration::from_secs(10);
@@ -44,24 +48,10 @@ impl Default for ExternalRequest {
     }
 }
 
-/// Connection for one HTTP request.
-pub struct HttpConnection {
-    /// To the server, or to a proxy.
-    pub stream: Box<dyn ConnectionStream>,
-    /// Receiver of the request.
-    pub route: HttpRoute,
-}
-
-/// First receiver of an HTTP request.
-pub enum HttpRoute {
-    /// The server, also through a tunnel.
-    Direct,
-    /// A proxy, which forwards the request. The request names the complete URL (RFC 9112, 3.2.2).
-    ForwardingProxy {
-        /// For `Proxy-Authorization`.
-        credentials: Option<HeaderValue>,
-    },
-}
+/// A request with an absolute URL and a `Host` header.
+pub type HttpRequest = Request<Full<Bytes>>;
+/// A response whose body has not been read.
+pub type HttpResponse = Response<Incoming>;
 
 /// HTTP response of an external server.
 #[derive(Clone, Debug)]
@@ -99,51 +89,56 @@ pub async fn call(connector: &dyn Connector, request: ExternalRequest, trust: &T
 /// If the URL is invalid, or no complete response arrives in time.
 pub async fn call_once(connector: &dyn Connector, call: ExternalRequest, trust: &TlsTrust) -> Result<ExternalResponse, ExternalError> {
     let uri: Uri = call.url.parse().map_err(|_| ExternalError::new(format!("{:?} is no URL", call.url)))?;
-    let host = uri.host().ok_or_else(|| ExternalError::new(format!("{:?} names no host", call.url)))?;
-    let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-    let (is_tls, usual) = match uri.scheme_str() {
-        Some("https") => (true, 443),
-        Some("http") => (false, 80),
-        _ => return Err(ExternalError::new(format!("{:?} must begin with http:// or https://", call.url))),
-    };
-    let named = format!("{host}:{}", uri.port_u16().unwrap_or(usual));
-    let failed = |error: &dyn std::fmt::Display| ExternalError::new(format!("{named}: {error}"));
-    let asked = async {
-        let HttpConnection { mut stream, route } = match call.at {
-            Some(address) => {
-                let stream = connector.connect(&address.to_string(), uri.port_u16().unwrap_or(usual)).await?;
-                HttpConnection { stream, route: HttpRoute::Direct }
-            }
-            None => connector.connect_http(&uri).await?,
+    let authority = uri.authority().ok_or_else(|| ExternalError::new(format!("{:?} names no host", call.url)))?;
+    if !matches!(uri.scheme_str(), Some("http" | "https")) {
+        return Err(ExternalError::new(format!("{:?} must begin with http:// or https://", call.url)));
+    }
+    let failed = |error: &dyn Display| request_error(&uri, error);
+    let mut request = Request::builder().method(call.method).uri(&uri);
+    if !call.headers.iter().any(|(name, _)| name == header::HOST) {
+        request = request.header(header::HOST, authority.as_str());
+    }
+    request = request.header(header::USER_AGENT, concat!("coffer/", env!("CARGO_PKG_VERSION")));
+    for (name, value) in call.headers {
+        request = request.header(name, value);
+    }
+    let request = request.body(Full::new(call.body)).map_err(|error| failed(&error))?;
+    let exchange = async {
+        let response = match call.at {
+            Some(address) => send_directly(connector, &address.to_string(), request, trust).await?,
+            None => connector.send_http(request, trust).await?,
         };
-        if is_tls {
-            stream = connector.secure(stream, &host, trust).await?;
-        }
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|error| failed(&error))?;
-        let running = tokio::spawn(connection);
-        let target = match route {
-            HttpRoute::Direct => uri.path_and_query().map_or("/", |path| path.as_str()).to_owned(),
-            HttpRoute::ForwardingProxy { .. } => uri.to_string(),
-        };
-        let mut request = Request::builder().method(call.method).uri(target);
-        if let HttpRoute::ForwardingProxy { credentials: Some(credentials) } = route {
-            request = request.header(header::PROXY_AUTHORIZATION, credentials);
-        }
-        if !call.headers.iter().any(|(name, _)| name == header::HOST) {
-            request = request.header(header::HOST, uri.authority().map_or("", |authority| authority.as_str()));
-        }
-        request = request.header(header::USER_AGENT, concat!("coffer/", env!("CARGO_PKG_VERSION")));
-        for (name, value) in call.headers {
-            request = request.header(name, value);
-        }
-        let request = request.body(Full::new(call.body)).map_err(|error| failed(&error))?;
-        let answer = sender.send_request(request).await.map_err(|error| failed(&error))?;
-        let (head, body) = answer.into_parts();
+        let (head, body) = response.into_parts();
         let body = Limited::new(body, call.longest).collect().await.map_err(|error| failed(&error))?.to_bytes();
-        running.abort();
         Ok(ExternalResponse { status: head.status.as_u16(), headers: head.headers, body })
     };
-    timeout(call.patience, asked).await.unwrap_or_else(|_| Err(failed(&"no whole answer in time")))
+    timeout(call.patience, exchange).await.unwrap_or_else(|_| Err(failed(&"no whole answer in time")))
+}
+
+/// Returns an error that names the server of `url`, but not its path.
+pub fn request_error(url: &Uri, error: &dyn Display) -> ExternalError {
+    let (host, port) = host_and_port(url);
+    ExternalError::new(format!("{host}:{port}: {error}"))
+}
+
+/// Sends `request` on a connection of its own to `address`. A pool or a proxy could lead to an address that the caller has not checked.
+pub(super) async fn send_directly<C: Connector + ?Sized>(
+    connector: &C,
+    address: &str,
+    mut request: HttpRequest,
+    trust: &TlsTrust,
+) -> Result<HttpResponse, ExternalError> {
+    let url = request.uri().clone();
+    let (host, port) = host_and_port(&url);
+    let mut stream = connector.connect(address, port).await?;
+    if url.scheme_str() == Some("https") {
+        stream = connector.secure(stream, &host, trust).await?;
+    }
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|error| request_error(&url, &error))?;
+    // The task ends when the response has been read or dropped.
+    tokio::spawn(connection);
+    *request.uri_mut() = url.path_and_query().cloned().map_or_else(Uri::default, Uri::from);
+    sender.send_request(request).await.map_err(|error| request_error(&url, &error))
 }
 
 #[cfg(test)]

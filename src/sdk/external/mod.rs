@@ -28,7 +28,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UdpSocket;
 
 pub use self::backoff::{Backoff, RetryAfter};
-pub use self::http::{ExternalRequest, ExternalResponse, HttpConnection, HttpRoute, call, call_once};
+pub use self::http::{ExternalRequest, ExternalResponse, HttpRequest, HttpResponse, call, call_once, request_error};
 pub use testing::TestConnector;
 pub use token_cache::TokenCache;
 
@@ -111,13 +111,13 @@ pub trait Connector: Send + Sync + 'static {
     async fn connect_udp(&self, host: &str, port: u16) -> Result<UdpSocket, ExternalError> {
         Err(ExternalError::new(format!("{host}:{port}: there is no UDP here")))
     }
-    /// Opens a connection for one HTTP request to `url`, without TLS to that server. Uses the proxy that the environment names for the URL.
+    /// Sends an HTTP request. An implementation may reuse connections, and use the proxy that the environment names for the URL.
     ///
     /// # Errors
-    /// If the server or the proxy cannot be reached, or the proxy refuses.
-    async fn connect_http(&self, url: &Uri) -> Result<HttpConnection, ExternalError> {
-        let (host, port) = host_and_port(url);
-        Ok(HttpConnection { stream: self.connect(&host, port).await?, route: HttpRoute::Direct })
+    /// If the server or the proxy cannot be reached, or the connection breaks.
+    async fn send_http(&self, request: HttpRequest, trust: &TlsTrust) -> Result<HttpResponse, ExternalError> {
+        let (host, _) = host_and_port(request.uri());
+        self::http::send_directly(self, &host, request, trust).await
     }
     /// Starts TLS on a connection: immediately, or when the protocol requires it.
     ///

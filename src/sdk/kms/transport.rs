@@ -24,7 +24,11 @@ pub(super) fn is_throttled(error: &RestError) -> bool {
 }
 
 pub(super) fn is_transient(error: &RestError) -> bool {
-    is_throttled(error) || error.is_overloaded() || has_code(error, &["KMSInternalException", "DependencyTimeout", "KeyUnavailable"])
+    let has_no_response = error.status.is_none();
+    has_no_response
+        || is_throttled(error)
+        || error.is_overloaded()
+        || has_code(error, &["KMSInternalException", "DependencyTimeout", "KeyUnavailable"])
 }
 
 pub(super) fn is_missing(error: &RestError) -> bool {
@@ -89,4 +93,34 @@ pub(super) async fn send_with_token<S: CredentialSource<Credentials = Secret<Str
     let headers =
         vec![bearer(&credentials.get(connector, now).await?)?, (header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
     send(connector.as_ref(), credentials, url, headers, body.map(Value::to_string), is_transient).await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+    use crate::external::TestConnector;
+    use crate::external::credentials::GoogleSource;
+
+    #[tokio::test]
+    async fn a_broken_connection_is_retried_unless_the_call_creates_something() {
+        for (may_retry, attempts) in [(is_transient as fn(&RestError) -> bool, 2), (is_throttled, 1)] {
+            let (connector, has_broken) = (TestConnector::default(), AtomicBool::new(false));
+            connector.listen("kms.example", 80, move |mut stream| {
+                let responds = has_broken.swap(true, Ordering::Relaxed);
+                async move {
+                    assert_ne!(stream.read(&mut [0; 4096]).await.unwrap(), 0);
+                    if responds {
+                        stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await.unwrap();
+                    }
+                }
+            });
+            let credentials = CredentialCache::new(GoogleSource::MetadataServer { origin: "http://unused.example".into() });
+            let result = send(&connector, &credentials, "http://kms.example/sign", Vec::new(), Some(String::new()), may_retry).await;
+            assert_eq!((result.is_ok(), connector.called().len()), (attempts == 2, attempts));
+        }
+    }
 }

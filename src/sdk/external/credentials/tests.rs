@@ -4,14 +4,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use http::Uri;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
 use super::*;
 use crate::external::aws::AwsService;
 use crate::external::web::{self, RecordedRequest};
-use crate::external::{ConnectionStream, HttpConnection, TestConnector, TlsTrust};
+use crate::external::{ConnectionStream, HttpRequest, HttpResponse, TestConnector, TlsTrust};
 use coffer_types::{Secret, Timestamp, Ttl};
 
 const ORIGIN: &str = "http://service.example";
@@ -192,7 +191,7 @@ impl Connector for BehindProxy {
     async fn connect(&self, host: &str, port: u16) -> Result<Box<dyn ConnectionStream>, ExternalError> {
         self.0.connect(host, port).await
     }
-    async fn connect_http(&self, _: &Uri) -> Result<HttpConnection, ExternalError> {
+    async fn send_http(&self, _: HttpRequest, _: &TlsTrust) -> Result<HttpResponse, ExternalError> {
         Err(ExternalError::new("the proxy was used"))
     }
     async fn secure(&self, stream: Box<dyn ConnectionStream>, _: &str, _: &TlsTrust) -> Result<Box<dyn ConnectionStream>, ExternalError> {

@@ -41,7 +41,7 @@ pub(super) fn aws_kms(settings: &Settings<'_>) -> Result<AwsKms, ConfigError> {
         region,
         key_id: settings.needed(settings.env_first("kms_key_id", &[KEY_ID]), "kms_key_id", KEY_ID)?,
         clock: Arc::new(SystemClock),
-        connector: Arc::new(Network),
+        connector: Arc::new(Network::default()),
     })
 }
 

@@ -38,7 +38,7 @@ fn azure_key_vault(settings: &Settings<'_>) -> Result<AzureKeyVault, ConfigError
             resource: format!("https://{resource}"),
         }),
         clock: Arc::new(SystemClock),
-        connector: Arc::new(Network),
+        connector: Arc::new(Network::default()),
     })
 }
 

@@ -34,7 +34,12 @@ fn gcp_ckms(settings: &Settings<'_>) -> Result<GcpCkms, ConfigError> {
         value("key_ring", settings.env_first("key_ring", &[KEY_RING]), KEY_RING)?,
         value("crypto_key", settings.env_first("crypto_key", &[CRYPTO_KEY]), CRYPTO_KEY)?,
     );
-    Ok(GcpCkms { key, credentials: CredentialCache::new(source(settings)?), clock: Arc::new(SystemClock), connector: Arc::new(Network) })
+    Ok(GcpCkms {
+        key,
+        credentials: CredentialCache::new(source(settings)?),
+        clock: Arc::new(SystemClock),
+        connector: Arc::new(Network::default()),
+    })
 }
 
 /// Selects the key file, or else the metadata server. Opens no connection.

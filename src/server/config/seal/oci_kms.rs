@@ -28,7 +28,7 @@ fn oci_kms(settings: &Settings<'_>) -> Result<OciKms, ConfigError> {
         key_id: settings.needed(settings.env_first("key_id", &[KEY_ID]), "key_id", KEY_ID)?,
         signer: Arc::new(signer(settings)?),
         clock: Arc::new(SystemClock),
-        connector: Arc::new(Network),
+        connector: Arc::new(Network::default()),
     })
 }
 

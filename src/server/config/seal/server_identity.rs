@@ -17,7 +17,7 @@ pub struct ProcessIdentity;
 impl ProcessIdentity {
     /// Returns this identity with the system's network, for auto-auth.
     pub fn cloud_access(self) -> CloudAccess {
-        CloudAccess { identity: Arc::new(self), connector: Arc::new(Network) }
+        CloudAccess { identity: Arc::new(self), connector: Arc::new(Network::default()) }
     }
 }
 

@@ -60,7 +60,7 @@ pub(super) fn transit(settings: &Settings<'_>, config: &Config) -> Result<Transi
         namespace: env_first("namespace", "VAULT_NAMESPACE"),
         trust,
         renews_token: !settings.flag(env_first("disable_renewal", "VAULT_TRANSIT_SEAL_DISABLE_RENEWAL"), "disable_renewal")?,
-        connector: Arc::new(Network),
+        connector: Arc::new(Network::default()),
     };
     let url = format!("{}/v1/{}/{}", transit.address, transit.mount_path, transit.key_name);
     url.parse::<http::Uri>().map_err(|_| settings.wrong(format!("address, mount_path and key_name form an invalid URL: {url}")))?;
