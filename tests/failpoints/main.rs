@@ -115,9 +115,7 @@ fn begin_rekey(cluster: &Cluster, family: &str, replace_root_key: bool) -> (Vec<
 
 #[test]
 fn a_crash_while_the_root_key_is_replaced_leaves_an_auto_unseal_that_works() {
-    for (point, is_at_primary) in
-        [("root-key-prepare.after", true), ("seal-config-write.after", true), ("root-key-prepare.after", false)]
-    {
+    for (point, is_at_primary) in [("root-key-prepare.after", true), ("seal-config-write.after", true), ("root-key-prepare.after", false)] {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("unseal.key");
         std::fs::write(&file, [7; 32]).unwrap();

@@ -209,7 +209,13 @@ pub async fn rekey(world: &Simulation, cluster: usize, rng: &mut Rng) {
 }
 
 /// Replaces the key shares of a cluster's seal, and verifies the new ones. Returns true if they are in force.
-pub async fn rekey_to(world: &Simulation, cluster: usize, (shares, threshold): (usize, usize), replace_root_key: bool, crash_after: Option<Duration>) -> bool {
+pub async fn rekey_to(
+    world: &Simulation,
+    cluster: usize,
+    (shares, threshold): (usize, usize),
+    replace_root_key: bool,
+    crash_after: Option<Duration>,
+) -> bool {
     let Some(host) = active(world, cluster) else { return false };
     let root = world.root(cluster);
     let call = async |method: &str, path: &str, body: Value| match send_request(world, host, method, path, &root, &body).await {

@@ -70,7 +70,13 @@ pub trait MountDirectory: Send + Sync + 'static {
     ///
     /// # Errors
     /// If storage cannot be read.
-    fn record_rotation(&self, _mount_id: &str, _task: &ExternalTask, _error: Option<&EngineError>, _txn: &mut Txn) -> Result<(), EngineError> {
+    fn record_rotation(
+        &self,
+        _mount_id: &str,
+        _task: &ExternalTask,
+        _error: Option<&EngineError>,
+        _txn: &mut Txn,
+    ) -> Result<(), EngineError> {
         Ok(())
     }
     /// Returns what the external plugin of this mount grants to a token now. `None` for built-in methods.

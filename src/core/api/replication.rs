@@ -76,11 +76,11 @@ const FORCE_REMOVAL: Field = Field::new(
     "Whether to proceed although synchronous replication relies on the secondary: it is the last of its type, or does not respond.",
 )
 .with_default("false");
-pub(super) const COMPROMISED: Fields = Fields::Typed(&[&[
+const COMPROMISED: Fields = Fields::Typed(&[&[
     Field::new("id", FieldType::Text, "Id of the stolen site. Required."),
     Field::new("force", FieldType::Flag, "Whether to accept an id that this primary has not revoked itself.").with_default("false"),
 ]]);
-const REVOKE: Fields = Fields::Typed(&[&[ID, DRY_RUN, FORCE_REMOVAL]]);
+pub(super) const REVOKE: Fields = Fields::Typed(&[&[ID, DRY_RUN, FORCE_REMOVAL]]);
 const ENABLE_SECONDARY: Fields = Fields::Typed(&[TO_PRIMARY]);
 const PROMOTE: Fields = Fields::Typed(&[&[
     DRY_RUN,

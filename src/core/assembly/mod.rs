@@ -32,7 +32,8 @@ use super::node::seal::join::{JoinClient, JoinHandler};
 use super::node::seal::{InitRows, Seal, SealParts};
 use super::replication::dr::operation_token::OperationTokens;
 use super::replication::{
-    Divergence, FeatureUsage, PrimaryCircuitBreaker, PrimaryClient, PrimaryContact, Replication, ReplicationDeps, SyncGate, Upstream, UpstreamNodes,
+    Divergence, FeatureUsage, PrimaryCircuitBreaker, PrimaryClient, PrimaryContact, Replication, ReplicationDeps, SyncGate, Upstream,
+    UpstreamNodes,
 };
 use super::snapshots::auto::{AutoSnapshots, ObjectStorage};
 use super::snapshots::{LoadedSnapshots, Snapshots};

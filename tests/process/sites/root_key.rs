@@ -5,6 +5,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
+use crate::support::manual::shows;
 use crate::support::roles::{TIMEOUT, put, read};
 use crate::support::snapshots::snapshot;
 use coffer_testkit::cluster::dr::{self, add_dr_secondary};
@@ -80,7 +81,8 @@ fn an_earlier_backup_restores_under_the_new_keys_and_the_old_keys_open_no_later_
     assert!(snapshot(&thief.nodes[0], &root, &["restore", &after], 2).contains("different set of unseal keys"));
     snapshot(node, &root, &["verify", &before], 0);
 
-    assert!(snapshot(node, &root, &["restore", &before], 0).contains("The present root key and unseal keys stay valid"));
+    let restored = snapshot(node, &root, &["restore", &before], 0);
+    assert!(shows(&restored, "The present root key and unseal keys stay valid"), "{restored}");
     wait_until("the secondary has the backup", TIMEOUT, || read(&secondary.nodes[0], &tester, "after").is_none());
     wait_until("the restored key of batch tokens is replaced", TIMEOUT, rejects_batch_token);
     wait_until_equal(node, &secondary.nodes[0]);
@@ -191,15 +193,24 @@ mod heavy {
         let secondary = Cluster::start(folder.path(), "secondary", 2);
         let mut copy = start_with_static_seal(folder.path(), "copy", 2);
         let root = primary.root.clone();
-        primary.active().put_ok("sys/mounts/secret", &root, &json!({ "type": "kv", "options": { "version": "2" } }));
+        primary.active().put_ok("sys/mounts/shared", &root, &json!({ "type": "kv" }));
+        put(primary.active(), &root, "before", "before");
         performance::enable_primary(&primary, &json!({}));
         let tester = activate(primary.active(), &root, &secondary, "secondary");
         add_dr_secondary(secondary.active(), &tester, &copy, "copy");
         assert!(begin(primary.active(), &root, REKEY).1.to_string().contains("-target=recovery"));
 
-        replace_root_key(&mut primary, "sys/rekey-recovery-key");
-        put(primary.active(), &root, "after", "after");
-        secondary.nodes.iter().for_each(|node| wait_for_value(node, &tester, "after"));
+        secondary.nodes.iter().for_each(|node| wait_for_value(node, &tester, "before"));
+        std::thread::scope(|scope| {
+            let rekey = scope.spawn(|| {
+                replace_root_key(&mut primary, "sys/rekey-recovery-key");
+                put(primary.active(), &root, "after", "after");
+                secondary.nodes.iter().for_each(|node| wait_for_value(node, &tester, "after"));
+            });
+            while !rekey.is_finished() {
+                secondary.nodes.iter().for_each(|node| assert_eq!(read(node, &tester, "before").as_deref(), Some("before")));
+            }
+        });
         dr::wait_until_equal(secondary.active(), copy.active());
         let nodes = primary.nodes.iter().chain(&secondary.nodes).chain(&copy.nodes);
         assert_eq!(nodes.map(seal_count).sum::<usize>(), 0);

@@ -312,7 +312,7 @@ mod alone {
         operator.prints(&runbook[0], "is shut out. All portable tokens are revoked … app/: all secrets");
         operator.fails(use_stolen_token, "permission denied");
         operator.fails("join $m3 sa", "was revoked");
-        operator.eventually("coffer read -address=$m2 sys/replication/performance/status", "was revoked");
+        operator.eventually("coffer read -tls-skip-verify -address=$m2 sys/replication/performance/status", "was revoked");
         operator.eventually("login; coffer health", "A compromised site has the root key: ap");
         operator.prints(&runbook[1], "Replaces Root Key true");
         operator.prints(

@@ -81,7 +81,7 @@ fn rekey(run: &mut Invocation) -> Outcome {
 
 fn init(run: &mut Invocation, family: &str) -> Outcome {
     let keys = super::pgp_key::pgp_keys(run, "pgp-keys")?;
-    let body = json!({
+    let mut body = json!({
         "secret_shares": run.parsed.number("key-shares").unwrap_or(5),
         "secret_threshold": run.parsed.number("key-threshold").unwrap_or(3),
         "pgp_keys": keys,
@@ -90,8 +90,12 @@ fn init(run: &mut Invocation, family: &str) -> Outcome {
     });
     let path = format!("{family}/init");
     let replaces_root_key = run.is("replace-root-key");
-    let call = ApiCall::put(&path, body).with_some("replace_root_key", replaces_root_key.then_some(true));
-    let status = run.run_call(&call, "Error initializing rekey").map_err(|error| super::with_access_hint(error, "rekey"))?.unwrap_or_default();
+    if replaces_root_key {
+        body["replace_root_key"] = true.into();
+    }
+    let call = ApiCall::put(&path, body);
+    let status =
+        run.run_call(&call, "Error initializing rekey").map_err(|error| super::with_access_hint(error, "rekey"))?.unwrap_or_default();
     if replaces_root_key && !status.contains_key("replaces_root_key") {
         let cancel = ApiCall::delete(path).with_some("nonce", status.get("nonce").and_then(Value::as_str));
         run.run_action(&cancel, "Error canceling rekey")?;

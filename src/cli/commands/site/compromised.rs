@@ -15,10 +15,10 @@ use crate::set_folder::SetFolder;
 const FAILED: &str = "Error shutting out the site";
 const COMPROMISED: &str = "sys/replication/performance/primary/compromised";
 
-pub(super) fn run(run: &Invocation) -> Outcome {
+pub(super) fn run(run: &mut Invocation) -> Outcome {
+    let client = run.client()?;
     let (id, folder) = (run.arg(0), SetFolder::locate()?);
     let stolen_nodes = Vec::from_iter(folder.nodes()?.into_iter().filter(|node| node.site == id).map(|node| node.url));
-    let client = run.client()?;
     let find_survivors = || -> Result<LiveSites, Failure> {
         let mut sites = LiveSites::find_without(&client, &stolen_nodes)?;
         sites.0.remove(id);
@@ -92,7 +92,8 @@ fn print_report(run: &Invocation, report: &Value, is_complete: bool) {
     for mount in mounts {
         run.print(&format!("  {}: {}", mount["path"].as_str().unwrap_or_default(), mount["replace"].as_str().unwrap_or_default()));
     }
-    if let Some(unlisted) = report["mount_count"].as_u64().map(|count| count.saturating_sub(mounts.len() as u64)).filter(|count| *count > 0) {
+    if let Some(unlisted) = report["mount_count"].as_u64().map(|count| count.saturating_sub(mounts.len() as u64)).filter(|count| *count > 0)
+    {
         run.print(&format!("  and {unlisted} more mounts"));
     }
     run.print(&format!("It could also write in the name of any caller. Review the changes since the theft: {program} history -from=TIME"));

@@ -51,7 +51,8 @@ impl LiveSites {
             let Some((id, address)) = member["id"].as_str().zip(member["api_address"].as_str()) else { continue };
             // The token must not leave TLS.
             let is_safe = address.starts_with("https://") || client.address().starts_with("http://");
-            if is_safe && is_trusted(address) && !sites.0.contains_key(id) && configured.iter().all(|queried| queried.address() != address) {
+            if is_safe && is_trusted(address) && !sites.0.contains_key(id) && configured.iter().all(|queried| queried.address() != address)
+            {
                 others.extend(client.at_address("api_address", address).ok().map(|client| (address.to_owned(), client)));
             }
         }

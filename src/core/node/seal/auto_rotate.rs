@@ -76,7 +76,7 @@ mod tests {
     #[track_caller]
     fn check(config: RotateConfig, age: u64, encryptions: u64, expected: bool) {
         let installed = Timestamp(1_770_000_000_000);
-        let newest = KeyStatus { installed, encryptions, term: coffer_state_machine::KeyTerm(1) };
+        let newest = KeyStatus { installed, encryptions, term: coffer_state_machine::KeyTerm(1), root_key_epoch: 0 };
         assert_eq!(config.is_due(&newest, installed.plus(Ttl(age))), expected);
     }
 

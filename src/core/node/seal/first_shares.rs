@@ -19,7 +19,8 @@ impl Seal {
         if !self.lacks_shares()? {
             return Err(SealError::invalid("this cluster has key shares already: replace them with `operator rekey`"));
         }
-        let (config, nonce, plan) = self.begin_attempt(&RekeyRequest { target: RekeyTarget::Recovery, replace_root_key: false, ..request })?;
+        let (config, nonce, plan) =
+            self.begin_attempt(&RekeyRequest { target: RekeyTarget::Recovery, replace_root_key: false, ..request })?;
         self.issue_shares(None, config, nonce, &plan).await.inspect_err(|_| self.progress().rekey = None)
     }
 

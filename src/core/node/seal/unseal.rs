@@ -9,7 +9,6 @@ use serde::Deserialize;
 use super::collector::{Collector, ShareOutcome, parse_share};
 use super::stored::UnsealKey;
 use super::{Seal, SealError, SealStatus};
-use crate::base::UnsealedKeys;
 use coffer_barrier::KeyringError;
 use coffer_crypto::entropy;
 use coffer_types::Secret;

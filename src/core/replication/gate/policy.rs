@@ -85,7 +85,18 @@ impl SyncPolicy {
         let is_secondary = WalLog::ALL.iter().any(|log| txn.reader().role_in(*log).is_secondary());
         let has_left_set = !is_secondary && txn.exists(&keys::left_set())?;
         let has_exposed_tokens = txn.exists(&keys::exposed_tokens())?;
-        Ok(Self { config, fresh_at, has_left_set, has_exposed_tokens, has_lost_lease, rollback, is_promoted_manually, is_replicated, is_loaded: true, logs })
+        Ok(Self {
+            config,
+            fresh_at,
+            has_left_set,
+            has_exposed_tokens,
+            has_lost_lease,
+            rollback,
+            is_promoted_manually,
+            is_replicated,
+            is_loaded: true,
+            logs,
+        })
     }
 
     pub(in crate::replication) fn log(&self, log: WalLog) -> &LogPolicy {

@@ -4,8 +4,7 @@ use super::Peers;
 use crate::base::{WriteError, keys};
 use crate::mounts::all_paths;
 use crate::replication::record::{
-    FilterVersion, Member, MemberCredentials, RoleRecord, SecondaryRecord, StoredFilter, default_id, forget_secondaries, members,
-    read_all,
+    FilterVersion, Member, MemberCredentials, RoleRecord, SecondaryRecord, StoredFilter, default_id, forget_secondaries, members, read_all,
 };
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::EngineError;

@@ -14,7 +14,8 @@ pub struct UpstreamNodes(pub Arc<dyn Upstream>);
 #[async_trait]
 impl RootKeyClient for UpstreamNodes {
     async fn send(&self, node: &Member, encoded: Vec<u8>) -> Result<(), String> {
-        let request = RawRequest { method: "PUT".to_owned(), uri: NEXT_ROOT_KEY_URI.to_owned(), body: encoded.into(), ..RawRequest::default() };
+        let request =
+            RawRequest { method: "PUT".to_owned(), uri: NEXT_ROOT_KEY_URI.to_owned(), body: encoded.into(), ..RawRequest::default() };
         self.0.to_node(node, request).await.map(drop).map_err(|error| error.to_string())
     }
 }

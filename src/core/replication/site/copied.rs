@@ -13,10 +13,7 @@ impl LocalSite {
     /// rows and diverged writes are encrypted with them.
     pub fn retain_keys(&self, txn: &mut Txn) -> Result<(), EngineError> {
         let barrier_keys = self.ctx.keys().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
-        txn.put_raw(
-            keys::former_keys(),
-            barrier_keys.former_keys_row(&barrier_keys.keyring, self.ctx.entropy.as_ref()).into(),
-        );
+        txn.put_raw(keys::former_keys(), barrier_keys.former_keys_row(&barrier_keys.keyring, self.ctx.entropy.as_ref()).into());
         Ok(())
     }
 
