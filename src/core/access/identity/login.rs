@@ -142,6 +142,8 @@ impl IdentityStore {
 
 /// Updates the user's membership in external groups of the auth method. Reports whether any changed.
 ///
+/// No auth method can confirm the membership in a group without an alias, so a login at any method removes it.
+///
 /// # Errors
 /// If storage cannot be read.
 pub fn regroup(txn: &mut Txn, known: &ResolvedEntity, login: &Login) -> Result<bool, BarrierError> {
@@ -149,8 +151,8 @@ pub fn regroup(txn: &mut Txn, known: &ResolvedEntity, login: &Login) -> Result<b
         return Ok(false);
     }
     let reported = reported_groups(txn, login)?;
-    let current: BTreeSet<String> =
-        known.external.iter().filter(|(_, accessor)| *accessor == login.accessor).map(|(id, _)| id.clone()).collect();
+    let affected = known.external.iter().filter(|(_, accessor)| accessor.as_ref().is_none_or(|accessor| *accessor == login.accessor));
+    let current: BTreeSet<String> = affected.map(|(id, _)| id.clone()).collect();
     for group in reported.symmetric_difference(&current) {
         write_membership(txn, group, &known.entity.id, reported.contains(group));
     }

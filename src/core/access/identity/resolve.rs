@@ -27,8 +27,8 @@ pub struct ResolvedEntity {
     pub direct: Vec<String>,
     /// Ids of all groups whose rows were read, including missing ones, which replication may still deliver.
     pub read_groups: BTreeSet<String>,
-    /// External groups that it is a member of: group id, and accessor of the auth method.
-    pub external: Vec<(String, String)>,
+    /// External groups that it is a member of: group id, and accessor of the auth method if the group has an alias.
+    pub external: Vec<(String, Option<String>)>,
     /// Custom metadata that logins have set, by alias id. Aliases without any are absent.
     pub role_metadata: BTreeMap<String, Metadata>,
 }
@@ -77,8 +77,8 @@ pub(super) fn assemble(
             of_group if of_group == namespace => policies.extend(group.policies),
             of_group => external_policies.entry(of_group).or_default().extend(group.policies),
         }
-        if let Some(alias) = group.alias.filter(|_| direct.contains(&group.id)) {
-            external.push((group.id.clone(), alias.mount_accessor));
+        if group.is_external && direct.contains(&group.id) {
+            external.push((group.id.clone(), group.alias.map(|alias| alias.mount_accessor)));
         }
         groups.push(EntityGroup { id: group.id, name: group.name, metadata: group.metadata });
     }

@@ -64,6 +64,30 @@ async fn external_groups_follow_what_logins_say() {
 }
 
 #[tokio::test]
+async fn a_login_leaves_an_external_group_whose_alias_was_deleted() {
+    let world = TokenFixture::new().await;
+    let put = async |group: GroupRow, former: Option<GroupRow>| {
+        let write = |txn: &mut Txn| {
+            put_group(txn, &mut group.clone(), former.as_ref(), world.now());
+            Ok(())
+        };
+        world.write(write).await.unwrap();
+    };
+    let [ops, dev] = ["ops", "dev"].map(|name| external(name, name));
+    put(ops.clone(), None).await;
+    put(dev.clone(), None).await;
+    let (id, _) = admit(&world, &login("ann", &["ops", "dev"])).await;
+    put(GroupRow { alias: None, ..ops.clone() }, Some(ops)).await;
+    assert_eq!(admit(&world, &login("ann", &["ops", "dev"])).await.1, ["dev-policy"]);
+
+    let elsewhere = Login { accessor: "other".to_owned(), ..login("ann", &[]) };
+    world.write(|txn: &mut Txn| Ok(world.identities.link(txn, &elsewhere, &id, world.now()))).await.unwrap();
+    assert_eq!(admit(&world, &elsewhere).await.1, ["dev-policy"]);
+    put(GroupRow { alias: None, ..dev.clone() }, Some(dev)).await;
+    assert_eq!(admit(&world, &elsewhere).await, (id, Vec::new()));
+}
+
+#[tokio::test]
 async fn the_caller_of_a_disabled_or_deleted_entity_is_nobody() {
     let world = TokenFixture::new().await;
     let (id, _) = admit(&world, &login("ann", &[])).await;
