@@ -89,7 +89,7 @@ mod beside_vault {
         )*};
     }
 
-    walks!(approle, identity, jwt, kv, mounts, pki, pki_issuers, policies, ssh, tokens, totp, transit, userpass);
+    walks!(approle, identity, jwt, kv, mounts, oidc_provider, pki, pki_issuers, policies, ssh, tokens, totp, transit, userpass);
 
     mod consul {
         walks!(consul);

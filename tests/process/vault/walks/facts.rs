@@ -50,7 +50,8 @@ pub struct Facts<'a> {
 impl<'a> Facts<'a> {
     pub fn new(response: &Value, names: &'a BTreeMap<String, String>, random: &'a [Regex], timeline: &'a Timeline) -> Self {
         let mut facts = Self { values: BTreeMap::new(), names, random, timeline };
-        for field in ["auth", "data", "lease_duration", "lease_id", "renewable", "wrap_info"] {
+        let of_oidc = ["expires_in", "groups", "id_token", "state", "sub"];
+        for field in ["auth", "data", "lease_duration", "lease_id", "renewable", "wrap_info"].into_iter().chain(of_oidc) {
             facts.add(&format!("/{field}"), &response[field]);
         }
         facts.values.values_mut().for_each(|values| values.sort());

@@ -197,8 +197,8 @@ impl Run<'_> {
         let tls = TlsListener::new(folder);
         match move_in(vault, folder, &tls) {
             Ok(node) => {
-                // A move carries no batch tokens.
-                self.vault.variables.retain(|_, value| !value.starts_with("hvb."));
+                // A move carries no batch tokens, and Vault has authorization codes only in memory.
+                self.vault.variables.retain(|name, value| !value.starts_with("hvb.") && !name.starts_with("$oidc_code"));
                 self.coffer = Session { client: Client::new(&node.address), tls, ..self.vault.clone() };
                 ControlFlow::Continue(node)
             }

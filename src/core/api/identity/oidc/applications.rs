@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{all, named, put, row, rows};
+use super::{all, distinct, named, put, row, rows};
 use crate::access::identity::rows::all_below;
 use crate::access::oidc::claims;
 use crate::access::oidc::key_store::find_or_default;
@@ -21,7 +21,7 @@ type Endpoint = SystemEndpoint<OidcClientApi>;
 pub struct OidcClientApi;
 
 const CLIENT: Fields = Fields::Typed(&[&[
-    Field::new("redirect_uris", FieldType::List, "Allowed redirect URIs. For 127.0.0.1 and [::1], any port is allowed."),
+    Field::new("redirect_uris", FieldType::List, "Allowed redirect URIs. For localhost, 127.0.0.1 and [::1], any port is allowed."),
     Field::new(
         "assignments",
         FieldType::List,
@@ -152,13 +152,13 @@ fn write_client(_: &OidcClientApi, call: &Call<'_>, txn: &mut Txn) -> Result<Rep
     }
     let key = find_or_default(txn, &call.mount.namespace.id, &client.key, entropy, call.now)?;
     let key = key.ok_or_else(|| EngineError::Invalid(format!("key {:?} does not exist", client.key)))?;
-    if let Some(uris) = data.texts("redirect_uris")? {
+    if let Some(uris) = distinct(call, "redirect_uris")? {
         if let Some(wrong) = uris.iter().find(|uri| url::Url::parse(uri).is_err()) {
             return Err(EngineError::Invalid(format!("redirect URI {wrong:?} is no URL")));
         }
         client.redirect_uris = uris;
     }
-    client.assignments = data.texts("assignments")?.unwrap_or(client.assignments);
+    client.assignments = distinct(call, "assignments")?.unwrap_or(client.assignments);
     for name in client.assignments.iter().filter(|name| *name != ALLOW_ALL) {
         if !txn.exists(&row(call, "assignment", name))? {
             return Err(EngineError::Invalid(format!("assignment {name:?} does not exist")));
@@ -227,8 +227,8 @@ fn write_assignment(_: &OidcClientApi, call: &Call<'_>, txn: &mut Txn) -> Result
         return Err(EngineError::Invalid(format!("modification of assignment {ALLOW_ALL:?} not allowed")));
     }
     let mut assignment: Assignment = named(txn, "assignment", call)?.unwrap_or_default();
-    assignment.entity_ids = call.data().texts("entity_ids")?.unwrap_or(assignment.entity_ids);
-    assignment.group_ids = call.data().texts("group_ids")?.unwrap_or(assignment.group_ids);
+    assignment.entity_ids = distinct(call, "entity_ids")?.unwrap_or(assignment.entity_ids);
+    assignment.group_ids = distinct(call, "group_ids")?.unwrap_or(assignment.group_ids);
     Ok(put(txn, "assignment", call, &assignment))
 }
 

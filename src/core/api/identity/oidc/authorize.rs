@@ -87,7 +87,7 @@ impl SystemApi for AuthorizeApi {
 /// Reports whether the client allows the redirect to `uri`. On loopback addresses, the port doesn't matter (RFC 8252, 7.3).
 fn is_allowed(client: &Client, uri: &str) -> bool {
     let without_port = |uri: &str| {
-        let mut url = url::Url::parse(uri).ok().filter(|url| matches!(url.host_str(), Some("127.0.0.1" | "[::1]")))?;
+        let mut url = url::Url::parse(uri).ok().filter(|url| matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]")))?;
         url.set_port(None).ok()?;
         Some(url)
     };

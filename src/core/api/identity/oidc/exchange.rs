@@ -35,7 +35,11 @@ const PARAMETERS: Fields = Fields::Typed(&[&[
         FieldType::Text,
         "Secret of the client. Required for confidential clients, unless it is the password of HTTP basic authentication.",
     ),
-    Field::new("code_verifier", FieldType::Text, "PKCE code verifier. Required if the authorization request had a code challenge."),
+    Field::new(
+        "code_verifier",
+        FieldType::Text,
+        "PKCE code verifier. Required if the authorization request had a code challenge, and refused otherwise.",
+    ),
 ]]);
 
 static ENDPOINTS: &[Endpoint] = &[
@@ -64,10 +68,10 @@ impl SystemApi for OidcTokenApi {
     }
 }
 
-/// Verifies the PKCE code verifier.
+/// Verifies the PKCE code verifier. A verifier without a challenge shows that the challenge was removed on the way (RFC 9700, 4.8).
 fn is_verified(authorization: &AuthorizationCode, verifier: &str) -> bool {
     match &authorization.challenge {
-        None => true,
+        None => verifier.is_empty(),
         Some((challenge, true)) => Secret::new(URL_SAFE_NO_PAD.encode(sha256(verifier.as_bytes()))).ct_eq(challenge.as_bytes()),
         Some((challenge, false)) => Secret::new(verifier.to_owned()).ct_eq(challenge.as_bytes()),
     }

@@ -14,6 +14,7 @@ mod roles;
 #[cfg(test)]
 mod tests;
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use serde::Serialize;
@@ -95,4 +96,10 @@ fn refused(status: u16, error: &str, description: &str, state: &str) -> Reply {
 fn bare(body: &Map<String, Value>) -> Reply {
     let bytes = serde_json::to_vec(body).expect("a map of JSON values is JSON").into();
     Reply::from(Body::Raw(RawBody { content_type: "application/json", bytes, is_missing: false }))
+}
+
+/// Returns a list of the request without its duplicates.
+fn distinct(call: &Call<'_>, field: &str) -> Result<Option<Vec<String>>, EngineError> {
+    let mut seen = HashSet::new();
+    Ok(call.data().texts(field)?.map(|texts| texts.into_iter().filter(|text| seen.insert(text.clone())).collect()))
 }

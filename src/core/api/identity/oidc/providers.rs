@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::issuer::{address, keys};
-use super::{OidcApi, all, put, row};
+use super::{OidcApi, all, distinct, put, row};
 use crate::access::oidc::rows::{Client, DEFAULT, Provider};
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint};
@@ -109,8 +109,8 @@ fn write(_: &ProviderApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, Engin
     if let Some(issuer) = data.text("issuer")? {
         provider.issuer = address(&issuer)?;
     }
-    provider.allowed_client_ids = data.texts("allowed_client_ids")?.unwrap_or(provider.allowed_client_ids);
-    provider.scopes_supported = data.texts("scopes_supported")?.unwrap_or(provider.scopes_supported);
+    provider.allowed_client_ids = distinct(call, "allowed_client_ids")?.unwrap_or(provider.allowed_client_ids);
+    provider.scopes_supported = distinct(call, "scopes_supported")?.unwrap_or(provider.scopes_supported);
     for scope in &provider.scopes_supported {
         if !txn.exists(&row(call, "scope", scope))? {
             return Err(EngineError::Invalid(format!("scope {scope:?} does not exist")));

@@ -65,7 +65,7 @@ async fn an_authorization_code_is_valid_once_and_for_one_client() {
     test.call(Update, "identity/oidc/assignment/a", json!({ "entity_ids": id })).await.unwrap();
     test.call(Update, "identity/oidc/scope/profile", json!({ "template": "{\"name\": {{identity.entity.name}}}" })).await.unwrap();
     for name in ["app", "other"] {
-        let client = json!({ "redirect_uris": "http://127.0.0.1:9/cb", "assignments": "a" });
+        let client = json!({ "redirect_uris": "http://127.0.0.1:9/cb,http://localhost:9/app", "assignments": "a" });
         test.call(Update, &format!("identity/oidc/client/{name}"), client).await.unwrap();
     }
     let app = test.data(Read, "identity/oidc/client/app", Value::Null).await;
@@ -85,6 +85,8 @@ async fn an_authorization_code_is_valid_once_and_for_one_client() {
         (json!({ "client_id": "x" }), "invalid_client_id"),
         (json!({ "redirect_uri": "http://127.0.0.1:9/other" }), "invalid_redirect_uri"),
         (json!({ "redirect_uri": "http://example.org/cb" }), "invalid_redirect_uri"),
+        (json!({ "redirect_uri": "http://localhost:9/cb" }), "invalid_redirect_uri"),
+        (json!({ "redirect_uri": "http://localhost.example.org:9/app" }), "invalid_redirect_uri"),
         (json!({ "scope": "profile" }), "invalid_request"),
         (json!({ "response_type": "token" }), "unsupported_response_type"),
         (json!({ "request": "x.y.z", "scope": "" }), "request_not_supported"),
@@ -94,6 +96,7 @@ async fn an_authorization_code_is_valid_once_and_for_one_client() {
         let (status, answer) = authorize(changed).await;
         assert_eq!((status, &answer["error"], &answer["state"]), (400, &json!(error), &json!("s")));
     }
+    assert_eq!(authorize(json!({ "redirect_uri": "http://localhost:9000/app" })).await.0, 200);
     let exchange = async |code: &Value, client: &Value, verifier: &str| {
         let sent = json!({
             "grant_type": "authorization_code", "code": code, "redirect_uri": "http://127.0.0.1:12345/cb",
@@ -114,6 +117,8 @@ async fn an_authorization_code_is_valid_once_and_for_one_client() {
     let code = authorize(json!({})).await.1["code"].clone();
     assert_eq!(exchange(&code, &other, "").await.1["error"], "invalid_grant", "it is another's");
 
+    let code = authorize(json!({})).await.1["code"].clone();
+    assert_eq!(exchange(&code, &app, "unexpected").await.1["error"], "invalid_grant", "a verifier needs a challenge");
     let challenge = "E9Melhoa2OwvFrEMTJguCHaoeK1t8URWbuGJSstw-cM";
     let proof = json!({ "code_challenge": challenge, "code_challenge_method": "S256" });
     let code = authorize(proof.clone()).await.1["code"].clone();
