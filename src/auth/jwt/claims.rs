@@ -122,14 +122,6 @@ fn metadata(role: &Role, claims: &Claims) -> Result<BTreeMap<String, String>, St
     Ok(metadata)
 }
 
-/// Reports whether the token lacks a claim that the role uses, so that userinfo should be read.
-pub(super) fn lacks_some(role: &Role, claims: &Claims) -> bool {
-    let bound = role.bound_claims.iter().flatten().map(|(name, _)| name.as_str());
-    let mapped = role.claim_mappings.iter().flatten().map(|(name, _)| name.as_str());
-    let one = [role.user_claim.as_str(), role.groups_claim.as_str()].into_iter().filter(|name| !name.is_empty());
-    bound.chain(mapped).chain(one).any(|name| find(claims, name).is_none())
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;

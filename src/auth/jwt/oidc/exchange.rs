@@ -13,7 +13,6 @@ use url::form_urlencoded;
 
 use super::pending::PendingLogin;
 use crate::jwt::LoadedConfig;
-use crate::jwt::claims::lacks_some;
 use crate::jwt::config::Config;
 use crate::jwt::role::Role;
 use crate::provider::discovery::{self, Document};
@@ -162,12 +161,13 @@ impl Exchange<'_> {
         }
     }
 
+    /// Returns the claims of the ID token. Those of userinfo replace them.
     async fn claims(&self, document: &Document, tokens: Tokens) -> Result<Claims, VerificationError> {
         let id_token = tokens.id_token.ok_or_else(|| JwtError::new("the provider returned no id_token"))?;
         let mut claims = self.verified(&id_token).await?;
-        if let (Some(url), Some(token), true) = (&document.userinfo_endpoint, tokens.access_token, lacks_some(self.role, &claims)) {
+        if let (Some(url), Some(token)) = (&document.userinfo_endpoint, tokens.access_token) {
             match self.userinfo(url, &token, &claims).await {
-                Ok(more) => more.into_iter().for_each(|(name, value)| _ = claims.entry(name).or_insert(value)),
+                Ok(userinfo) => claims.extend(userinfo),
                 Err(error) => tracing::info!(%error, "failed to read userinfo, using the claims of the ID token"),
             }
         }
@@ -243,7 +243,8 @@ impl Exchange<'_> {
             validity::check_is(&claims, "iss", &issuer)?;
         }
         validity::check_audience(&claims, std::slice::from_ref(&config.oidc_client_id))?;
-        if claims.contains_key("azp") {
+        // With several audiences, only `azp` shows which client the token was issued to.
+        if claims.contains_key("azp") || validity::audiences(&claims).len() > 1 {
             validity::check_is(&claims, "azp", &config.oidc_client_id)?;
         }
         // A device authorization request has no nonce. There the device code binds the token to the login.

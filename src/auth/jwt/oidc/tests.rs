@@ -167,7 +167,7 @@ async fn a_browser_logs_in_once() {
     }
     let grant = login(harness.call(Read, "oidc/callback", callback(&asked, "c1")).await.unwrap());
     assert_eq!((grant.alias.as_str(), grant.policies), ("u1", vec!["people".to_owned()]));
-    assert_eq!((harness.rows(), provider.lock().asked), (rows, (1, 0)));
+    assert_eq!((harness.rows(), provider.lock().asked), (rows, (1, 1)));
     let again = harness.call(Read, "oidc/callback", callback(&asked, "c1")).await.unwrap_err().to_string();
     assert!(again.contains("Expired or missing OAuth state"), "{again}");
 }
@@ -207,10 +207,10 @@ async fn a_code_is_exchanged_once_however_often_a_request_runs() {
 }
 
 #[tokio::test]
-async fn userinfo_is_read_only_if_the_role_needs_it() {
+async fn userinfo_adds_and_replaces_claims() {
     let (mut harness, provider, _) = mount(json!({}), json!({ "groups_claim": "groups", "bound_claims": { "team": "blue" } })).await;
     provider.lock().claims = json!({ "team": "blue" });
-    provider.lock().userinfo = json!({ "sub": "u1", "groups": ["dev"], "team": "red" });
+    provider.lock().userinfo = json!({ "sub": "u1", "groups": ["dev"] });
     let asked = begin(&mut harness).await;
     provider.lock().codes.insert("c1".to_owned(), asked.clone());
     assert_eq!(login(harness.call(Read, "oidc/callback", callback(&asked, "c1")).await.unwrap()).groups, ["dev"]);
@@ -220,7 +220,14 @@ async fn userinfo_is_read_only_if_the_role_needs_it() {
     provider.lock().codes.insert("c2".to_owned(), asked.clone());
     let error = harness.call(Read, "oidc/callback", callback(&asked, "c2")).await.unwrap_err().to_string();
     assert!(error.contains("\"groups\" claim not found in token"), "{error}");
-    assert_eq!(provider.lock().asked, (2, 2));
+    // The ID token has all claims that the role uses.
+    provider.lock().claims = json!({ "team": "blue", "groups": ["dev"] });
+    provider.lock().userinfo = json!({ "sub": "u1", "team": "red" });
+    let asked = begin(&mut harness).await;
+    provider.lock().codes.insert("c3".to_owned(), asked.clone());
+    let error = harness.call(Read, "oidc/callback", callback(&asked, "c3")).await.unwrap_err().to_string();
+    assert!(error.contains("\"team\""), "{error}");
+    assert_eq!(provider.lock().asked, (3, 3));
 }
 
 #[tokio::test]
@@ -233,6 +240,9 @@ async fn invalid_id_tokens_are_refused() {
         (json!({}), false),
         (json!({ "auth_time": now, "aud": "other" }), false),
         (json!({ "auth_time": now, "aud": ["coffer", "other"], "azp": "other" }), false),
+        (json!({ "auth_time": now, "aud": ["coffer", "other"] }), false),
+        (json!({ "auth_time": now, "aud": ["coffer", "other"], "azp": "coffer" }), true),
+        (json!({ "auth_time": now, "aud": ["coffer"] }), true),
         (json!({ "auth_time": now, "nonce": "other" }), false),
         (json!({ "auth_time": now, "iss": "https://other.example" }), false),
         (json!({ "auth_time": now, "exp": now - 61 }), false),
