@@ -127,7 +127,7 @@ impl Engine for Aws {
     }
 
     async fn check_renewal_external(&self, holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {
-        renewal::check_instance(self, holder, storage).await
+        renewal::check_external(self, holder, storage).await
     }
 
     fn periodic(&self, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<bool, EngineError> {

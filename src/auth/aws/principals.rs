@@ -134,7 +134,7 @@ impl BoundPrincipals {
     pub(super) fn needs_full_arn(&self, principal: &PrincipalNames) -> bool {
         let Some(role) = Arn::parse(&principal.canonical_arn).filter(|arn| arn.resource.starts_with("role/")) else { return false };
         let could_match = |bound: &String| depends_on_path(bound) && Arn::parse(bound).is_some_and(|arn| arn.account == role.account);
-        self.matches_paths && !self.contains(principal) && self.compared().any(could_match)
+        self.matches_paths && principal.full_arn.is_none() && !self.contains(principal) && self.compared().any(could_match)
     }
 
     /// Returns the fields for a response.

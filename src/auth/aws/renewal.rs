@@ -42,16 +42,21 @@ fn load(holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> Result<(Login
     Ok((facts, role))
 }
 
+fn no_longer_bound(principal: &PrincipalNames) -> EngineError {
+    EngineError::invalid(format!("the role is no longer bound to ARN {:?}", principal.canonical_arn))
+}
+
 /// Checks the token against the stored role, and extends the entry of an instance in the access list.
 pub(super) fn check(holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> Result<Grant, EngineError> {
     let (facts, role) = load(holder, storage)?;
-    let principal = &facts.principal.canonical_arn;
+    let principal = &facts.principal;
     let is_accepted = match role.auth_type {
-        AuthType::Ec2 => principal.is_empty(),
-        AuthType::Iam => !principal.is_empty() && role.is_for(&facts.principal),
+        AuthType::Ec2 => principal.canonical_arn.is_empty(),
+        // `check_external` looks up a path that the login didn't need.
+        AuthType::Iam => !principal.canonical_arn.is_empty() && (role.is_for(principal) || role.principals.needs_full_arn(principal)),
     };
     if !is_accepted {
-        return Err(EngineError::invalid(format!("the role is no longer bound to ARN {principal:?}")));
+        return Err(no_longer_bound(principal));
     }
     if role.inferred_region.as_ref().is_some_and(|region| *region != facts.region) {
         return Err(EngineError::invalid("the role now requires an instance that the login did not prove: log in again"));
@@ -68,15 +73,23 @@ pub(super) fn check(holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> R
     Ok(grant)
 }
 
-/// Checks the instance of the token, if the role requires one.
-pub(super) async fn check_instance(aws: &Aws, holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {
-    let (facts, role) = load(holder, storage)?;
+/// Checks the path of the token's IAM role and the token's instance, if the role requires them.
+pub(super) async fn check_external(aws: &Aws, holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {
+    let (mut facts, role) = load(holder, storage)?;
+    let failed = |error| login_error(error, &aws.mount_path, &facts.role);
+    if role.principals.needs_full_arn(&facts.principal) {
+        let api = AwsApi::load(aws, storage, &facts.account_id, holder.now)?;
+        facts.principal.full_arn = Some(aws.full_arn(&api, &facts.principal).await.map_err(failed)?);
+        if !role.is_for(&facts.principal) {
+            return Err(no_longer_bound(&facts.principal));
+        }
+    }
     if role.auth_type == AuthType::Iam && role.inferred_region.is_none() {
         return Ok(());
     }
     let api = AwsApi::load(aws, storage, &facts.account_id, holder.now)?;
     let instance = InstanceId { id: &facts.instance_id, region: &facts.region };
-    let instance = role.instances.check(&api, instance).await.map_err(|error| login_error(error, &aws.mount_path, &facts.role))?;
+    let instance = role.instances.check(&api, instance).await.map_err(failed)?;
     if !role.tag_key.is_empty() && instance.tag(&role.tag_key) != facts.tag {
         return Err(EngineError::Forbidden("the instance no longer has the role tag of the login".to_owned()));
     }

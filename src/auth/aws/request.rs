@@ -15,7 +15,7 @@ use coffer_sdk::FieldData;
 
 /// Header that binds a signed request to this server.
 const SERVER_ID: &str = "x-vault-aws-iam-server-id";
-/// Headers that are forwarded. Other headers must not be signed, because the signature would be invalid without them.
+/// Headers that are always forwarded. A header that isn't forwarded must not be signed, because the signature would be invalid without it.
 const SENT: [&str; 13] = [
     "authorization",
     "content-type",
@@ -31,6 +31,8 @@ const SENT: [&str; 13] = [
     "x-amz-user-agent",
     SERVER_ID,
 ];
+/// Headers that HTTP libraries add, and that some clients sign. They are forwarded only if they are signed.
+const SENT_IF_SIGNED: [&str; 6] = ["accept-charset", "accept-encoding", "accept-language", "date", "user-agent", "x-amzn-trace-id"];
 /// Headers that this server sets.
 const OWN: [&str; 2] = ["host", "content-length"];
 
@@ -128,10 +130,12 @@ impl SignedRequest {
             .ok_or_else(|| format!("the request was signed for {host:?}, which is not an endpoint of AWS STS"))?;
         let mut sent = vec![(header::HOST, HeaderValue::from_str(&host).map_err(|_| "invalid Host header")?)];
         for (name, text) in headers.iter().filter(|(name, _)| !OWN.contains(&name.as_str())) {
-            if SENT.contains(&name.as_str()) || config.allowed_headers.iter().any(|allowed| allowed.eq_ignore_ascii_case(name)) {
+            let is_signed = signed.contains(&name.as_str());
+            let is_known = SENT.contains(&name.as_str()) || is_signed && SENT_IF_SIGNED.contains(&name.as_str());
+            if is_known || config.allowed_headers.iter().any(|allowed| allowed.eq_ignore_ascii_case(name)) {
                 let pair = HeaderName::from_bytes(name.as_bytes()).ok().zip(HeaderValue::from_str(text).ok());
                 sent.push(pair.ok_or_else(|| format!("invalid request header: {name}"))?);
-            } else if name.starts_with("x-amz-") || signed.contains(&name.as_str()) {
+            } else if name.starts_with("x-amz-") || is_signed {
                 return Err(format!("invalid request header: {name}"));
             }
         }
@@ -189,6 +193,17 @@ mod tests {
         for host in ["sts.eu-west-1.amazonaws.com", "sts.cn-north-1.amazonaws.com.cn", "sts.eusc-de-east-1.amazonaws.eu"] {
             let plain = json!({ "iam_request_headers": { "Authorization": AUTHORIZATION, "Host": host } });
             assert_eq!(SignedRequest::of(&login(&plain), &Config::default()).unwrap().endpoint, format!("https://{host}"));
+        }
+    }
+
+    #[test]
+    fn a_signed_header_is_forwarded_if_it_is_harmless() {
+        for (name, is_forwarded) in [("user-agent", true), ("accept-encoding", true), ("transfer-encoding", false), ("cookie", false)] {
+            let headers = json!({ "Authorization": AUTHORIZATION.replace("host;", &format!("host;{name};")), name: "x" });
+            match SignedRequest::of(&login(&json!({ "iam_request_headers": headers })), &Config::default()) {
+                Ok(request) => assert!(is_forwarded && request.headers.iter().any(|(sent, value)| sent == name && value == "x"), "{name}"),
+                Err(error) => assert!(!is_forwarded && error.contains("invalid request header"), "{name}: {error}"),
+            }
         }
     }
 

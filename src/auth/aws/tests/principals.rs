@@ -60,6 +60,18 @@ async fn iam_roles_are_compared_with_their_paths() {
 }
 
 #[tokio::test]
+async fn a_renewal_looks_up_a_path_that_the_login_did_not_need() {
+    let (mut harness, _) = account().await;
+    bind(&mut harness, "*", None).await.unwrap();
+    let grant = log_in(&mut harness, signed("web")).await.unwrap();
+    assert_eq!(lookups(&harness), 0);
+    bind(&mut harness, "role/team/*", None).await.unwrap();
+    renew(&mut harness, &grant).await.unwrap();
+    bind(&mut harness, "role/other/*", None).await.unwrap();
+    assert!(renew(&mut harness, &grant).await.unwrap_err().contains("no longer bound"));
+}
+
+#[tokio::test]
 async fn an_iam_role_of_the_same_name_does_not_stand_in() {
     let (mut harness, account) = account().await;
     bind(&mut harness, "role/team/*", None).await.unwrap();
