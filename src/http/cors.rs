@@ -3,7 +3,7 @@
 use super::response::HttpResponse;
 use coffer_core::{Cors, RawRequest, RawResponse};
 
-const METHODS: &str = "DELETE,GET,OPTIONS,POST,PUT,LIST";
+const METHODS: &str = "DELETE,GET,OPTIONS,POST,PUT,PATCH,LIST";
 
 /// Headers that are always allowed.
 const HEADERS: &str = "Content-Type,X-Requested-With,X-Vault-AWS-IAM-Server-ID,X-Vault-MFA,X-Vault-No-Request-Forwarding,\
@@ -67,7 +67,9 @@ mod tests {
         check("GET", "https://a.example", "", None);
         check("GET", "https://b.example", "", Some(403));
         check("GET", "https://a.example.evil", "", Some(403));
-        check("OPTIONS", "https://a.example", "PUT", Some(200));
+        for method in ["GET", "LIST", "POST", "PUT", "PATCH", "DELETE"] {
+            check("OPTIONS", "https://a.example", method, Some(200));
+        }
         check("OPTIONS", "https://a.example", "TRACE", Some(405));
         check("OPTIONS", "https://b.example", "PUT", Some(403));
     }
