@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 use super::mount_view;
 use super::mounts::shown_path;
-use crate::access::policy::PolicyStore;
+use crate::access::policy::{Acl, PolicyStore};
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, SystemHandler};
 use crate::mounts::{MountTable, MountedEngine};
@@ -75,7 +75,7 @@ impl InternalUiApi {
         let namespace = &call.mount.namespace;
         let built_in = self.mounts.built_ins_of(namespace).map(Arc::new);
         for mounted in router.in_namespace(&namespace.id).cloned().chain(built_in) {
-            let details = if has_token && acl.reaches(&mounted.mount.path) {
+            let details = if has_token && may_use(&acl, &mounted) {
                 mount_view::info(&mounted)
             } else if mounted.row.config.listing_visibility == "unauth" {
                 let row = &mounted.row;
@@ -125,7 +125,7 @@ impl InternalUiApi {
         let path = namespace.relative(&complete);
         let built_in = || self.mounts.built_in_at(namespace, path).map(|(mounted, _)| mounted);
         let mounted = router.find(&namespace.id, path).map(|(mounted, _)| mounted.clone()).or_else(built_in).ok_or_else(denied)?;
-        if !acl.reaches(&mounted.mount.path) {
+        if !may_use(&acl, &mounted) {
             return Err(denied());
         }
         let mut details = with_path(&mounted);
@@ -134,8 +134,34 @@ impl InternalUiApi {
     }
 }
 
+/// A rule for the path without its slash counts too, because it applies to the listing of the mount.
+fn may_use(acl: &Acl, mounted: &MountedEngine) -> bool {
+    acl.reaches(&mounted.mount.path) || acl.capabilities(&mounted.mount.path) != ["deny"]
+}
+
 fn with_path(mounted: &MountedEngine) -> Map<String, Value> {
     let mut details = mount_view::info(mounted);
     details.insert("path".to_owned(), json!(shown_path(mounted)));
     details
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::TestCore;
+    use coffer_sdk::Operation::{Read, Update};
+
+    #[tokio::test]
+    async fn a_rule_for_the_path_of_a_mount_shows_the_mount() {
+        let test = TestCore::new(coffer_engines::ALL).await;
+        test.call(Update, "sys/mounts/kv", json!({ "type": "kv" })).await.unwrap();
+        let token = test.token(&["p"]).await;
+        for (path, capability, is_shown) in [("kv", "list", true), ("+", "list", true), ("kv", "deny", false), ("k", "list", false)] {
+            let policy = format!("path {path:?} {{ capabilities = [{capability:?}] }}");
+            test.call(Update, "sys/policies/acl/p", json!({ "policy": policy })).await.unwrap();
+            assert_eq!(test.call_as(&token, Read, "sys/internal/ui/mounts/kv", Value::Null).await.is_ok(), is_shown, "{policy}");
+            let mounts = test.call_as(&token, Read, "sys/internal/ui/mounts", Value::Null).await.unwrap().data.unwrap();
+            assert_eq!(mounts["secret"].get("kv/").is_some(), is_shown, "{policy}");
+        }
+    }
 }
