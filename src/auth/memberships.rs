@@ -7,8 +7,10 @@ use serde_json::{Value, json};
 
 use coffer_sdk::{EngineError, Grant, RenewalRequest};
 
-/// Key in a token's internal data.
+/// Key in a token's internal data. The core's login stage removes the names that belong to no external group.
 const MEMBERSHIPS: &str = "memberships";
+/// Key in a token's internal data: groups that have given policies to the token. For a token from Vault, its external groups.
+pub(super) const GRANTING: &str = "groups";
 
 /// Records the groups that a renewal can check.
 pub(super) fn record(grant: &mut Grant, groups: &BTreeSet<String>) {
@@ -17,9 +19,15 @@ pub(super) fn record(grant: &mut Grant, groups: &BTreeSet<String>) {
     }
 }
 
-pub(super) fn check_none_lost(holder: &RenewalRequest<'_>, groups: &BTreeSet<String>) -> Result<(), EngineError> {
-    let recorded = holder.internal.get(MEMBERSHIPS).and_then(Value::as_array).into_iter().flatten();
-    match recorded.filter_map(Value::as_str).find(|group| !groups.contains(*group)) {
+/// Returns the names that a token has under `key`.
+pub(super) fn recorded<'h>(holder: &RenewalRequest<'h>, key: &str) -> impl Iterator<Item = &'h str> + use<'h> {
+    holder.internal.get(key).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
+}
+
+/// Compares names without case, as group aliases do.
+pub(super) fn check_none_lost<'g>(holder: &RenewalRequest<'_>, groups: impl IntoIterator<Item = &'g String>) -> Result<(), EngineError> {
+    let groups: BTreeSet<String> = groups.into_iter().map(|group| group.to_lowercase()).collect();
+    match recorded(holder, MEMBERSHIPS).chain(recorded(holder, GRANTING)).find(|group| !groups.contains(&group.to_lowercase())) {
         Some(group) => Err(EngineError::Invalid(format!("this token's user has left the group {group:?}: log in again"))),
         None => Ok(()),
     }

@@ -61,7 +61,7 @@ impl Directory {
         self.with_timeout(self.respond(name, password)).await
     }
 
-    /// Returns a user whom another system has authenticated, or `None` if the directory has no entry. Searches anonymously if no account is
+    /// Returns a user who is already authenticated, or `None` if the directory has no entry. Searches anonymously if no account is
     /// configured.
     ///
     /// # Errors

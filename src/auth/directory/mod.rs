@@ -86,8 +86,8 @@ impl DirectoryCache {
 }
 
 /// Logs a failure of the directory, and returns the error for the client.
-pub(crate) fn unavailable(mount: &Mount, error: &ExternalError) -> EngineError {
-    warn!(mount = mount.path, %error, "failed to query the directory");
+pub(crate) fn unavailable(mount_path: &str, error: &ExternalError) -> EngineError {
+    warn!(mount = mount_path, %error, "failed to query the directory");
     EngineError::Unavailable("ldap operation failed: the directory cannot be reached; see the server's log".to_owned())
 }
 

@@ -32,7 +32,7 @@ impl Config {
     }
 
     /// Reports whether an account that searches is configured.
-    pub(super) fn has_account(&self) -> bool {
+    pub(crate) fn has_account(&self) -> bool {
         !self.binddn.is_empty() && !self.bindpass.is_empty()
     }
 

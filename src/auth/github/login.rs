@@ -8,8 +8,8 @@ use super::GitHub;
 use super::api::Api;
 use super::config::Config;
 use super::map::{TEAMS, USERS, policies_of};
-use crate::named;
 use crate::token_fields::check_policies_unchanged;
+use crate::{memberships, named};
 use coffer_sdk::{Body, Call, ClientConnection, EngineError, Grant, RenewalRequest, Reply, Storage};
 use coffer_types::Secret;
 
@@ -20,6 +20,8 @@ pub(super) async fn login(github: &GitHub, call: &Call<'_>, storage: &mut Storag
     let token = Secret::new(call.data().required_text(TOKEN)?);
     let (mut grant, warning) = verify(github, &token, &call.request.connection, storage).await?;
     grant.display_name = named(call.mount, &grant.alias);
+    let teams = grant.groups.iter().cloned().collect();
+    memberships::record(&mut grant, &teams);
     let reply = Reply::from(Body::Login(Box::new(grant)));
     Ok(warning.into_iter().fold(reply, Reply::warn))
 }
@@ -28,7 +30,8 @@ pub(super) async fn login(github: &GitHub, call: &Call<'_>, storage: &mut Storag
 pub(super) async fn ask_renewal(github: &GitHub, holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {
     let token = holder.internal.get(TOKEN).and_then(Value::as_str).unwrap_or_default();
     let (grant, _) = verify(github, &Secret::new(token.to_owned()), holder.connection, storage).await?;
-    check_policies_unchanged(&grant.policies, holder)
+    check_policies_unchanged(&grant.policies, holder)?;
+    memberships::check_none_lost(holder, &grant.groups)
 }
 
 async fn verify(

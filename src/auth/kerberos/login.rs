@@ -44,7 +44,7 @@ pub(super) async fn login(kerberos: &Kerberos, call: &Call<'_>, storage: &mut St
     }
 
     let name = if config.remove_instance_name { primary_name(&client.principal) } else { &client.principal };
-    let user = directory.look_up(name).await.map_err(|error| unavailable(call.mount, &error))?;
+    let user = directory.look_up(name).await.map_err(|error| unavailable(&call.mount.path, &error))?;
     let groups = user.ok_or_else(|| EngineError::Forbidden(format!("the directory has no user {name:?}")))?.groups;
     let folded: BTreeSet<String> = groups.iter().map(|group| settings.folded(group)).collect();
     let (mut policies, _) = mapping::resolve_policies(storage, &settings.folded(name), &folded)?;

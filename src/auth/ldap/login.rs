@@ -9,14 +9,15 @@ use crate::directory::config::Config;
 use crate::directory::{LoginOutcome, unavailable};
 use crate::login_name::check_login_name;
 use crate::mapping::{self, PolicyMapping, USERS};
+use crate::memberships::GRANTING;
 use crate::token_fields::check_policies_unchanged;
 use crate::{memberships, named};
 use coffer_sdk::{Body, Call, EngineError, Grant, RenewalRequest, Reply, Storage};
 
 /// Key of the username in a token's metadata.
 const USERNAME: &str = "username";
-/// Key in a token's internal data: groups in the directory that the token has policies of.
-const GRANTING: &str = "groups";
+/// Key in a token's internal data: the username as it was typed, if the metadata has another case. Filters may be case-sensitive.
+const TYPED_NAME: &str = "typed_name";
 
 pub(super) async fn login(ldap: &Ldap, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let open = ldap.directory.open(storage)?;
@@ -28,7 +29,7 @@ pub(super) async fn login(ldap: &Ldap, call: &Call<'_>, storage: &mut Storage<'_
         return Err(EngineError::Denied);
     }
     let name = config.folded(given);
-    let outcome = directory.log_in(given, &password).await.map_err(|error| unavailable(call.mount, &error))?;
+    let outcome = directory.log_in(given, &password).await.map_err(|error| unavailable(&call.mount.path, &error))?;
     let person = match outcome {
         LoginOutcome::Right(person) => person,
         LoginOutcome::Wrong(is_known) => {
@@ -40,13 +41,19 @@ pub(super) async fn login(ldap: &Ldap, call: &Call<'_>, storage: &mut Storage<'_
     let directory_groups = groups.iter().map(|group| config.folded(group)).collect();
     let local_groups = PolicyMapping::load(storage, USERS, &name)?.unwrap_or_default().groups;
     let mut earned = earned(config, storage, &name, &directory_groups)?;
-    memberships::record(&mut earned, &(&local_groups - &directory_groups));
+    let only_local = &local_groups - &directory_groups;
     groups.extend(local_groups);
+    memberships::record(&mut earned, if config.has_account() { &groups } else { &only_local });
+    if given != name {
+        earned.internal.insert(TYPED_NAME.to_owned(), json!(given));
+    }
+    let alias = if config.username_as_alias { name.clone() } else { person.name };
+    let names = [("name", name.as_str()), ("rawUsername", given), ("effectiveUsername", &alias)];
     let grant = Grant {
         display_name: named(call.mount, &name),
         metadata: [(USERNAME.to_owned(), name.clone())].into(),
-        alias_metadata: [("name".to_owned(), name.clone())].into(),
-        alias: if config.username_as_alias { name } else { person.name },
+        alias_metadata: names.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
+        alias,
         groups: groups.into_iter().collect(),
         ..earned
     };
@@ -66,13 +73,27 @@ fn earned(config: &Config, storage: &mut Storage<'_>, name: &str, groups: &BTree
     Ok(grant)
 }
 
-/// Checks that the user would get the same policies now, with the groups of the login. The directory is not called, because no password is stored.
-pub(super) fn renew(holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> Result<Grant, EngineError> {
-    let config = Config::load(storage, CONFIG)?.ok_or_else(|| EngineError::invalid("ldap backend not configured"))?;
-    let name = config.folded(holder.meta.get(USERNAME).map_or("", String::as_str));
-    let groups = holder.internal.get(GRANTING).and_then(Value::as_array).into_iter().flatten();
-    let grant = earned(&config, storage, &name, &groups.filter_map(|group| Some(config.folded(group.as_str()?))).collect())?;
-    check_policies_unchanged(&grant.policies, holder)?;
-    memberships::check_none_lost(holder, &PolicyMapping::load(storage, USERS, &name)?.unwrap_or_default().groups)?;
-    Ok(grant)
+/// Returns the settings for a renewal, which [`check_user`] must allow.
+pub(super) fn renew(storage: &mut Storage<'_>) -> Result<Grant, EngineError> {
+    Ok(Config::load(storage, CONFIG)?.ok_or_else(|| EngineError::invalid("ldap backend not configured"))?.token.grant())
+}
+
+/// Checks that the user exists and would get the same policies now. No password is stored, so without an account that searches, the groups
+/// of the login apply.
+pub(super) async fn check_user(ldap: &Ldap, holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {
+    let open = ldap.directory.open(storage)?;
+    let (directory, config) = (&open.1, &open.1.config);
+    let username = holder.meta.get(USERNAME).map_or("", String::as_str);
+    let groups: BTreeSet<String> = if config.has_account() {
+        let typed = holder.internal.get(TYPED_NAME).and_then(Value::as_str).unwrap_or(username);
+        let user = directory.look_up(typed).await.map_err(|error| unavailable(&ldap.mount_path, &error))?;
+        let user = user.ok_or_else(|| EngineError::invalid("this token's user is no longer in the directory"))?;
+        user.groups.iter().map(|group| config.folded(group)).collect()
+    } else {
+        memberships::recorded(holder, GRANTING).map(|group| config.folded(group)).collect()
+    };
+    let name = config.folded(username);
+    check_policies_unchanged(&earned(config, storage, &name, &groups)?.policies, holder)?;
+    let local_groups = PolicyMapping::load(storage, USERS, &name)?.unwrap_or_default().groups;
+    memberships::check_none_lost(holder, groups.iter().chain(&local_groups))
 }

@@ -44,7 +44,9 @@ pub static KIND: EngineKind = EngineKind {
     api_path: |_, row| mapping::api_path(row),
     login: Some(LOGIN),
     migrate: Some(|import| directory::migrate(import, CONFIG)),
-    ..EngineKind::new("ldap", MountClass::Auth, |mount| open(Ldap { directory: DirectoryCache::new(&mount, CONFIG) }, ENDPOINTS))
+    ..EngineKind::new("ldap", MountClass::Auth, |mount| {
+        open(Ldap { directory: DirectoryCache::new(&mount, CONFIG), mount_path: mount.path }, ENDPOINTS)
+    })
 };
 
 const HISTORY: HistoryRows = &[(CONFIG, root_rotation::CONFIG), (USERS, PLAIN_ROLE), (GROUPS, PLAIN_ROLE)];
@@ -135,6 +137,7 @@ static ENDPOINTS: &[Endpoint<Ldap>] = &[
 
 struct Ldap {
     directory: DirectoryCache,
+    mount_path: String,
 }
 
 #[async_trait]
@@ -170,8 +173,12 @@ impl Engine for Ldap {
         true
     }
 
-    fn check_renewal(&self, holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> Result<Option<Grant>, EngineError> {
-        login::renew(holder, storage).map(Some)
+    fn check_renewal(&self, _: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> Result<Option<Grant>, EngineError> {
+        login::renew(storage).map(Some)
+    }
+
+    async fn check_renewal_external(&self, holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {
+        login::check_user(self, holder, storage).await
     }
 
     async fn run_external_task(

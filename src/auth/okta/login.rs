@@ -84,5 +84,5 @@ pub(super) async fn ask_renewal(okta: &Okta, holder: &RenewalRequest<'_>, storag
     }
     let earned = earned(&config, &api, storage, username, id).await?;
     check_policies_unchanged(&earned.policies, holder)?;
-    memberships::check_none_lost(holder, &earned.groups.into_iter().collect())
+    memberships::check_none_lost(holder, &earned.groups)
 }

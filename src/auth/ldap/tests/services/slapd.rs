@@ -16,6 +16,8 @@ async fn users_and_groups_are_mapped_to_policies() {
     assert_eq!(grant.policies, ["deploy", "dev", "everybody", "here", "own"]);
     assert_eq!(grant.groups, ["Devs", "by-uid", "local", "other"]);
     assert_eq!(grant.metadata, [("username".to_owned(), "alice".to_owned())].into());
+    let names = log_in(&mut harness, "ALICE", "of-alice").await.unwrap().alias_metadata;
+    assert_eq!(json!(names), json!({ "name": "alice", "rawUsername": "ALICE", "effectiveUsername": "Alice" }));
     assert_eq!(log_in(&mut harness, "j, smith (ops)*", "of-smith").await.unwrap().policies, ["everybody"]);
     assert_eq!(harness.data(Read, "users/alice", Value::Null).await, json!({ "groups": "local,other", "policies": ["own"] }));
     assert_eq!(harness.data(List, "groups", Value::Null).await, json!({ "keys": ["devs", "local"] }));
@@ -144,22 +146,69 @@ async fn tls_verifies_the_server() {
     assert_eq!((&output["groupattr"], &output["deny_null_bind"], &output["token_type"]), (&json!("cn"), &json!(true), &json!("default")));
 }
 
-#[tokio::test]
-async fn a_renewal_fails_if_the_policies_have_changed() {
-    let (mut harness, _server, _) = mounted();
-    set(&mut harness, "config", config(json!({ "token_ttl": "1h" }))).await;
-    set(&mut harness, "groups/devs", json!({ "policies": "dev" })).await;
-    let grant = log_in(&mut harness, "alice", "of-alice").await.unwrap();
-    let policies = vec!["default".to_owned(), "dev".to_owned()];
+async fn renew(harness: &Harness, grant: &Grant) -> Result<Grant, String> {
     let holder = RenewalRequest {
         meta: &grant.metadata,
         internal: &grant.internal,
-        policies: &policies,
+        policies: &[&grant.policies[..], &["default".to_owned()]].concat(),
         connection: &ClientConnection::default(),
         now: Timestamp(0),
     };
-    set(&mut harness, "config", json!({ "token_ttl": "2h" })).await;
-    assert_eq!(harness.check_renewal(&holder).unwrap().unwrap().ttl, Ttl(7200));
-    harness.call(Delete, "groups/devs", Value::Null).await.unwrap();
-    assert!(harness.check_renewal(&holder).unwrap_err().to_string().contains("have changed: log in again"));
+    let renewed = harness.check_renewal(&holder).map_err(|error| error.to_string())?;
+    harness.check_renewal_external(&holder).await.map_err(|error| error.to_string())?;
+    Ok(renewed.unwrap())
+}
+
+#[tokio::test]
+async fn a_renewal_fails_if_the_policies_have_changed() {
+    let (mut harness, _server, _) = mounted();
+    for binddn in ["cn=reader,dc=example,dc=org", ""] {
+        set(&mut harness, "config", config(json!({ "token_ttl": "1h", "binddn": binddn }))).await;
+        set(&mut harness, "groups/devs", json!({ "policies": "dev" })).await;
+        let grant = log_in(&mut harness, "alice", "of-alice").await.unwrap();
+        set(&mut harness, "config", json!({ "token_ttl": "2h" })).await;
+        assert_eq!(renew(&harness, &grant).await.unwrap().ttl, Ttl(7200));
+        harness.call(Delete, "groups/devs", Value::Null).await.unwrap();
+        assert!(renew(&harness, &grant).await.unwrap_err().contains("have changed: log in again"));
+    }
+}
+
+#[tokio::test]
+async fn a_renewal_looks_the_user_up() {
+    let (mut harness, mut server, _) = mounted();
+    set(&mut harness, "config", config(json!({}))).await;
+    set(&mut harness, "groups/by-uid", json!({ "policies": "posix" })).await;
+    // `memberUid` is case-sensitive, so the spellings have different groups.
+    let capitalized = log_in(&mut harness, "Alice", "of-alice").await.unwrap();
+    let grant = log_in(&mut harness, "alice", "of-alice").await.unwrap();
+    assert_ne!(capitalized.policies, grant.policies);
+    renew(&harness, &capitalized).await.unwrap();
+    renew(&harness, &grant).await.unwrap();
+    for (field, filter, error) in [
+        ("groupfilter", "(memberUid={{.Username}})", "has left the group \"Devs\""),
+        ("groupfilter", "(member={{.UserDN}})", "have changed"),
+        ("userfilter", "(&(uid={{.Username}})(!(sn=Example)))", "no longer in the directory"),
+    ] {
+        set(&mut harness, "config", json!({ field: filter })).await;
+        assert!(renew(&harness, &grant).await.unwrap_err().contains(error), "{filter}");
+    }
+    server.stop();
+    assert!(renew(&harness, &grant).await.unwrap_err().contains("cannot be reached"));
+}
+
+/// Such a token names only those of its groups that are external groups.
+#[tokio::test]
+async fn a_token_from_vault_is_renewed_with_the_groups_of_the_directory() {
+    let (mut harness, _server, _) = mounted();
+    set(&mut harness, "config", config(json!({}))).await;
+    set(&mut harness, "groups/devs", json!({ "policies": "dev" })).await;
+    let moved = |groups: Value| Grant {
+        policies: vec!["dev".to_owned()],
+        metadata: [("username".to_owned(), "Alice".to_owned())].into(),
+        internal: coffer_types::object(json!({ "groups": groups })),
+        ..Grant::default()
+    };
+    renew(&harness, &moved(json!([]))).await.unwrap();
+    renew(&harness, &moved(json!(["Devs"]))).await.unwrap();
+    assert!(renew(&harness, &moved(json!(["admins"]))).await.unwrap_err().contains("has left the group"));
 }

@@ -4,6 +4,7 @@
 
 mod entity;
 mod lockout;
+mod memberships;
 mod passcodes;
 mod repeated;
 mod second_factor;
@@ -111,7 +112,8 @@ impl Logins {
         }
         let Body::Login(grant) = std::mem::replace(&mut reply.body, Body::Empty) else { return Ok(None) };
         let mounted = &request.target.mounted;
-        let grant = Grant { kind: Some(token_kind(request, &grant)), ..*grant };
+        let mut grant = Grant { kind: Some(token_kind(request, &grant)), ..*grant };
+        self.retain_external_groups(&mounted.mount, &mut grant)?;
         let pending = match factor {
             Some(factor) => self.check_second_factor(txn, request, &grant, factor)?,
             None => None,
