@@ -103,7 +103,7 @@ const OF_ROLES: &[Field] = &[
     Field::new("ocsp_fail_open", FieldType::Flag, "Accepts the certificate if no OCSP server returns a valid response. Default: false."),
     Field::new("ocsp_query_all_servers", FieldType::Flag, "Requires a response from each OCSP server instead of one. Default: false."),
     Field::new("ocsp_this_update_max_age", FieldType::Duration, "Maximum age of an OCSP response, from its thisUpdate. Default: no limit."),
-    Field::new("ocsp_max_retries", FieldType::Integer, "Retries of a request to an OCSP server that fails, at most 10. Default: none."),
+    Field::new("ocsp_max_retries", FieldType::Integer, "Retries of a request to an OCSP server that fails, at most 10. Default: 4."),
     Field::new("lease", FieldType::Duration, "Deprecated name of token_ttl."),
     Field::new("period", FieldType::Duration, "Deprecated name of token_period."),
 ];

@@ -27,6 +27,7 @@ fn answer(folder: &Path, request: &[u8]) -> Vec<u8> {
 /// Configures a role that calls `ocsp.example`, where `signer` signs responses for `root`.
 async fn asking(folder: &Path, root: &Party, signer: Option<&Party>, settings: Value) -> Harness {
     let mut settings = settings;
+    settings.as_object_mut().unwrap().entry("ocsp_max_retries").or_insert(0.into());
     settings["ocsp_enabled"] = true.into();
     settings["ocsp_servers_override"] = "http://ocsp.example".into();
     let mut harness = trusting(&root.pem, settings).await;
@@ -124,4 +125,10 @@ async fn only_failures_of_the_responder_are_retried() {
         assert_eq!(log_in(&mut harness, &[&client], json!({})).await.unwrap_err(), UNMET);
         assert_eq!(harness.connector.called().len(), requests, "{status} with {retries} retries");
     }
+}
+
+#[tokio::test]
+async fn a_new_role_retries_by_default() {
+    let mut harness = trusting(&Party::alone(authority("Root")).pem, json!({})).await;
+    assert_eq!(harness.data(coffer_sdk::Operation::Read, "certs/app", Value::Null).await["ocsp_max_retries"], 4);
 }

@@ -35,6 +35,9 @@ pub(super) struct Role {
     has_older_period: bool,
 }
 
+/// Default of `ocsp_max_retries` for a new role.
+const OCSP_RETRIES: u32 = 4;
+
 /// OCSP settings.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Ocsp {
@@ -150,7 +153,8 @@ pub(super) fn read(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, 
 pub(super) fn write(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let name = super::name(call)?;
     let before = Role::load(storage, &name)?;
-    let mut role = before.clone().unwrap_or_default();
+    let mut role =
+        before.clone().unwrap_or_else(|| Role { ocsp: Ocsp { max_retries: OCSP_RETRIES, ..Ocsp::default() }, ..Role::default() });
     role.update(call.data())?;
     if role.display_name.is_empty() {
         role.display_name.clone_from(&name);

@@ -54,30 +54,34 @@ pub(super) async fn login(radius: &Radius, call: &Call<'_>, storage: &mut Storag
             return Err(EngineError::invalid(text));
         }
     }
-    let earned = earned(&config, storage, &username)?;
+    let policies = user_policies(&config, storage, &username)?;
     let grant = Grant {
         display_name: named(call.mount, &username),
-        metadata: [(USERNAME.to_owned(), username.clone()), ("policies".to_owned(), earned.policies.join(","))].into(),
+        metadata: [(USERNAME.to_owned(), username.clone()), ("policies".to_owned(), policies.join(","))].into(),
         alias: username,
-        ..earned
+        ..earned(&config, policies)
     };
     Ok(Body::Login(Box::new(grant)).into())
 }
 
-/// Computes the grant of a user.
-fn earned(config: &Config, storage: &mut Storage<'_>, username: &str) -> Result<Grant, EngineError> {
+fn user_policies(config: &Config, storage: &mut Storage<'_>, username: &str) -> Result<Vec<String>, EngineError> {
     let registered = PolicyMapping::load(storage, USERS, username)?.map(|user| user.policies);
+    Ok(registered.unwrap_or_else(|| config.unregistered_user_policies.clone()))
+}
+
+/// Computes the grant of a user with these policies.
+fn earned(config: &Config, policies: Vec<String>) -> Grant {
     let mut grant = config.token.grant();
-    grant.policies.extend(registered.unwrap_or_else(|| config.unregistered_user_policies.clone()));
+    grant.policies.extend(policies);
     grant.policies.sort_unstable();
     grant.policies.dedup();
-    Ok(grant)
+    grant
 }
 
 /// Checks that the user would get the same policies now. The server is not called, because no password is stored.
 pub(super) fn renew(holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> Result<Grant, EngineError> {
     let config = Config::required(storage)?;
-    let grant = earned(&config, storage, holder.meta.get(USERNAME).map_or("", String::as_str))?;
+    let grant = earned(&config, user_policies(&config, storage, holder.meta.get(USERNAME).map_or("", String::as_str))?);
     check_policies_unchanged(&grant.policies, holder)?;
     Ok(grant)
 }

@@ -64,6 +64,7 @@ mod services {
             harness.call(Update, "users/ann", json!({ "policies": "ops" })).await.unwrap();
             let grant = log_in(&mut harness, "ann", password).await.unwrap();
             assert_eq!(grant.policies, ["all", "ops"]);
+            assert_eq!(grant.metadata["policies"], "ops");
 
             let body = json!({ "username": "Ann", "password": "typed" });
             assert!(matches!(harness.call(Update, "login", body).await.unwrap().body, Body::Login(grant) if grant.alias == "ann"));
