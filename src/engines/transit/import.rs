@@ -10,7 +10,7 @@ use serde_json::json;
 use super::key_type::KeyType;
 use super::material::{self, Material};
 use super::rsa::RsaKey;
-use super::transit_key::{self, Kdf, TransitKey, Version};
+use super::transit_key::{self, TransitKey, Version};
 use super::{ed25519, key_name, manage};
 use coffer_crypto::Entropy;
 use coffer_crypto::entropy::random_secret;
@@ -50,7 +50,6 @@ pub(super) async fn import(call: &Call<'_>, storage: &mut Storage<'_>) -> Result
     let flag = |field| data.flag(field).map(|flag| flag.unwrap_or(false));
     let ring = TransitKey {
         derived: flag("derived")?,
-        kdf: Kdf::HmacCounter,
         exportable: flag("exportable")?,
         allow_plaintext_backup: flag("allow_plaintext_backup")?,
         auto_rotate_period: manage::period(data)?.unwrap_or(0),

@@ -25,7 +25,7 @@ pub(super) const VERSIONS_MAX: u32 = 4000;
 pub(super) enum Kdf {
     /// HKDF with SHA-256 (RFC 5869).
     Hkdf,
-    /// HMAC with SHA-256 in counter mode (NIST SP 800-108), for imported keys.
+    /// HMAC with SHA-256 in counter mode (NIST SP 800-108), which only stored, restored and moved keys have.
     HmacCounter,
 }
 

@@ -58,6 +58,20 @@ mod slow {
     }
 
     #[tokio::test]
+    async fn an_imported_key_derives_the_keys_of_its_source() {
+        let mut harness = Harness::new(&KIND, &[]);
+        let own = harness.data(Read, "wrapping_key", Value::Null).await["public_key"].clone();
+        harness.call(Operation::Update, "keys/own/import", json!({ "type": "rsa-4096", "public_key": own })).await.unwrap();
+        write(&mut harness, "keys/source", json!({ "derived": true, "exportable": true })).await;
+        let encrypted = write(&mut harness, "encrypt/source", json!({ "plaintext": "YQ==", "context": "Yg==" })).await;
+        let wrapped = harness.data(Read, "byok-export/own/source", Value::Null).await["keys"]["1"].clone();
+        harness.call(Operation::Update, "keys/k/import", json!({ "ciphertext": wrapped, "derived": true })).await.unwrap();
+        assert_eq!(harness.data(Read, "keys/k", Value::Null).await["kdf"], "hkdf_sha256");
+        let request = json!({ "ciphertext": encrypted["ciphertext"], "context": "Yg==" });
+        assert_eq!(write(&mut harness, "decrypt/k", request).await["plaintext"], "YQ==");
+    }
+
+    #[tokio::test]
     async fn the_private_key_can_be_imported_later() {
         let mut harness = Harness::new(&KIND, &[]);
         let created = write(&mut harness, "keys/k", json!({ "type": "rsa-2048", "exportable": true })).await;
