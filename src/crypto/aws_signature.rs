@@ -1,4 +1,4 @@
-//! AWS Signature Version 4, for requests that are posted to `/`. Pure.
+//! AWS Signature Version 4, for POST requests without a query. Pure.
 
 use crate::mac::{MacKey, sha256};
 use coffer_types::Timestamp;
@@ -30,15 +30,24 @@ pub fn amz_date(now: Timestamp) -> String {
 }
 
 impl AwsSigner<'_> {
-    /// Returns the header `Authorization` for `body` and these headers, which must include `host`. Names are in lower case.
+    /// Returns the header `Authorization` for a request to `/`.
     pub fn authorization(&self, date: &str, headers: &[(&str, &str)], body: &[u8]) -> String {
+        self.authorization_at("/", date, headers, body)
+    }
+
+    /// Returns the header `Authorization` for `path` as it is sent, `body`, and these headers, which must include `host`. Names are in
+    /// lower case.
+    pub fn authorization_at(&self, path: &str, date: &str, headers: &[(&str, &str)], body: &[u8]) -> String {
+        // The signature covers the path in a second percent-encoding.
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/-._~".contains(&byte);
+        let path: String = path.bytes().map(|byte| if is_plain(byte) { char::from(byte).into() } else { format!("%{byte:02X}") }).collect();
         let Self { access_key, secret_key, region, service } = self;
         let mut headers = headers.to_vec();
         headers.push(("x-amz-date", date));
         headers.sort_unstable();
         let signed = headers.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(";");
         let headers: String = headers.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
-        let request = format!("POST\n/\n\n{headers}\n{signed}\n{}", hex::encode(sha256(body)));
+        let request = format!("POST\n{path}\n\n{headers}\n{signed}\n{}", hex::encode(sha256(body)));
         let day = &date[..date.len().min(8)];
         let scope = format!("{day}/{region}/{service}/aws4_request");
         let text = format!("{ALGORITHM}\n{date}\n{scope}\n{}", hex::encode(sha256(request.as_bytes())));
@@ -66,5 +75,20 @@ mod tests {
             "AWS4-HMAC-SHA256 Credential=AKIDEXAMPLE/20150830/us-east-1/service/aws4_request, SignedHeaders=content-type;host;x-amz-date, \
              Signature=ff11897932ad3f4e8b18135d722051e5ac45fc38421b1da7b9d196a0fe09473a"
         );
+    }
+
+    /// The signatures are those of aws-sdk-go 1.55.
+    #[test]
+    fn a_signature_covers_the_path() {
+        let signer = AwsSigner { access_key: "AKID", secret_key: "secret", region: "us-east-1", service: "iam" };
+        let headers =
+            [("host", "127.0.0.1:32869"), ("content-length", "33"), ("content-type", "application/x-www-form-urlencoded; charset=utf-8")];
+        for (path, signature) in [
+            ("/gw/iam/", "56519f151edfe31cce90af07b2ff3dc400aecb62b0f929f12b3d1469f7f04dac"),
+            ("/a%20b/", "ca785b4fc9cadd1d50d0f9424f1d8fb810eff8fc34c1ee987569d13308f7aff5"),
+        ] {
+            let authorization = signer.authorization_at(path, "20270104T132058Z", &headers, b"Action=GetUser&Version=2010-05-08");
+            assert!(authorization.ends_with(signature), "{path}");
+        }
     }
 }

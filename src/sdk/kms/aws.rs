@@ -10,7 +10,7 @@ use super::entry::{CURVE, KEY_BITS};
 use super::transport::{is_missing, is_throttled, is_transient, send};
 use super::{Device, DeviceContext, KeyEntry, KeyError, KeySpec, KeyType, Mechanism, SignInput, base64_field};
 use crate::FieldType::Text;
-use crate::external::aws::{AwsService, endpoint_in};
+use crate::external::aws::{AwsService, endpoint_in, request_target};
 use crate::external::credentials::{AwsCredentials, AwsSource, CredentialCache};
 use crate::external::json_api::secret_header;
 use crate::external::rest::{RestError, required, retry};
@@ -22,7 +22,7 @@ use coffer_types::{Secret, Timestamp};
 /// Longest message that the service hashes itself.
 pub(super) const MESSAGE_BYTES_MAX: usize = 4096;
 
-/// Calls an action of the service at `endpoint`, a URL without a path.
+/// Calls an action of the service at `endpoint`.
 ///
 /// # Errors
 /// If the service is unreachable or rejects the request.
@@ -34,20 +34,20 @@ pub async fn call(
     action: &str,
     request: &Value,
 ) -> Result<Value, RestError> {
-    let (_, host) = endpoint.split_once("://").ok_or_else(|| ExternalError::new("the endpoint is no URL"))?;
+    let (url, host) = request_target(endpoint).ok_or_else(|| ExternalError::new("the endpoint is no URL"))?;
     let AwsCredentials { access_key, secret_key, session_token } = credentials.get(connector, now).await?;
     let (target, date, body) = (format!("TrentService.{action}"), amz_date(now), request.to_string());
-    let mut signed = vec![("host", host), ("content-type", "application/x-amz-json-1.1"), ("x-amz-target", &target)];
+    let mut signed = vec![("host", host.as_str()), ("content-type", "application/x-amz-json-1.1"), ("x-amz-target", &target)];
     signed.extend(session_token.as_ref().map(|token| ("x-amz-security-token", token.expose().as_str())));
     let signer = AwsSigner { access_key: &access_key, secret_key: secret_key.expose(), region, service: "kms" };
-    let authorization = signer.authorization(&date, &signed, body.as_bytes());
+    let authorization = signer.authorization_at(url.path(), &date, &signed, body.as_bytes());
     signed.push(("x-amz-date", &date));
     let mut headers = vec![secret_header(header::AUTHORIZATION, "access_key or region", &authorization)?];
     for (name, value) in signed {
         headers.push(secret_header(HeaderName::from_static(name), name, value)?);
     }
     let may_retry = if action.starts_with("Create") { is_throttled } else { is_transient };
-    send(connector.as_ref(), credentials, &format!("{endpoint}/"), headers, Some(body), may_retry).await
+    send(connector.as_ref(), credentials, url.as_str(), headers, Some(body), may_retry).await
 }
 
 /// The type `awskms`.

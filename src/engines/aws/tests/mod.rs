@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use url::form_urlencoded;
 
 use super::KIND;
+use coffer_crypto::aws_signature::AwsSigner;
 use coffer_sdk::Operation::{List, Read, Update};
 use coffer_sdk::external::web;
 use coffer_sdk::harness::Harness;
@@ -129,6 +130,23 @@ async fn leased(harness: &mut Harness, path: &str, data: Value) -> (Value, Lease
 
 async fn refused(harness: &mut Harness, path: &str, data: Value) -> String {
     harness.call(Update, path, data).await.unwrap_err().to_string()
+}
+
+#[tokio::test]
+async fn an_endpoint_may_have_the_path_of_a_gateway() {
+    let (mut harness, cloud) = cloud().await;
+    web::serve(&harness.connector, "gateway.example", 80, move |request| {
+        let header = |name: &str| request.headers[name].to_str().unwrap();
+        let signer = AwsSigner { access_key: "AKIA0", secret_key: "secret0", region: "eu-west-1", service: "iam" };
+        let signed = ["host", "content-type"].map(|name| (name, header(name)));
+        assert_eq!(request.path, "/aws/iam/");
+        assert_eq!(request.authorization, signer.authorization_at("/aws/iam/", header("x-amz-date"), &signed, request.body.as_bytes()));
+        cloud.lock().answer(&request.body)
+    });
+    harness.call(Update, "config/root", json!({ "iam_endpoint": "http://gateway.example/aws/iam" })).await.unwrap();
+    harness.call(Update, "roles/r", json!({ "credential_type": "iam_user", "iam_groups": "dev" })).await.unwrap();
+    let (_, lease) = leased(&mut harness, "creds/r", Value::Null).await;
+    harness.revoke(&lease).await.unwrap();
 }
 
 #[tokio::test]
@@ -272,10 +290,10 @@ async fn invalid_input_is_rejected_with_the_reason() {
         ("config/root", json!({ "access_key": "AKIA0" }), "are required"),
         ("config/root", root("access_key", "AKIA/0"), "letters and digits"),
         ("config/root", root("region", "eu-west-1.evil"), "region of AWS"),
-        ("config/root", root("iam_endpoint", "https://iam.example/x"), "must be a URL"),
+        ("config/root", root("iam_endpoint", "https://iam.example/?x"), "must be a URL"),
         ("config/root", root("username_template", "{{ .RoleName }}"), "the same name"),
         ("config/root", root("sts_fallback_regions", "eu-west-1,a.b"), "region of AWS"),
-        ("config/root", root("sts_fallback_endpoints", "https://sts.example/x"), "must be a URL"),
+        ("config/root", root("sts_fallback_endpoints", "https://sts.example/#x"), "must be a URL"),
         ("config/root", root("sts_fallback_regions", "a,b,c,d,e,f,g,h,i"), "8 at most"),
         ("config/lease", json!({ "lease": "1h" }), "'lease_max' is a required parameter"),
         ("config/lease", json!({ "lease": "2h", "lease_max": "1h" }), "longer than lease_max"),

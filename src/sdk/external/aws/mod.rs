@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use http::{HeaderName, HeaderValue, Method, header};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use url::Url;
 
+pub(crate) use service::request_target;
 pub use service::{AwsService, USE_FIPS, default_endpoint, endpoint_in};
 
 use super::{Backoff, Connector, ExternalRequest, RetryAfter, TlsTrust, xml};
@@ -62,7 +62,7 @@ impl AwsRequest {
     pub async fn send_unsigned(self, connector: &dyn Connector, service: &AwsService) -> Result<AwsResponse, AwsError> {
         let request = ExternalRequest {
             method: Method::POST,
-            url: service.url.clone(),
+            url: request_target(&service.url).map_or_else(|| service.url.clone(), |(url, _)| url.into()),
             headers: vec![(header::CONTENT_TYPE, HeaderValue::from_static(CONTENT_TYPE))],
             body: self.form(service.version).into(),
             ..ExternalRequest::default()
@@ -221,9 +221,7 @@ impl AwsClient<'_> {
 
     fn call(&self, service: &AwsService, body: &str) -> Result<ExternalRequest, AwsError> {
         let invalid = || AwsError::Away(format!("{:?} is no valid address of AWS", service.url));
-        let url = Url::parse(&service.url).map_err(|_| invalid())?;
-        let host = url.host_str().ok_or_else(invalid)?;
-        let host = url.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
+        let (url, host) = request_target(&service.url).ok_or_else(invalid)?;
         let signer = AwsSigner { access_key: self.access_key, secret_key: self.secret_key, region: &service.region, service: service.name };
         let date = amz_date(self.now);
         let mut signed = vec![("host", host.as_str()), ("content-type", CONTENT_TYPE)];
@@ -233,7 +231,7 @@ impl AwsClient<'_> {
             header(header::HOST, &host)?,
             header(header::CONTENT_TYPE, CONTENT_TYPE)?,
             header(HeaderName::from_static("x-amz-date"), &date)?,
-            header(header::AUTHORIZATION, &signer.authorization(&date, &signed, body.as_bytes()))?,
+            header(header::AUTHORIZATION, &signer.authorization_at(url.path(), &date, &signed, body.as_bytes()))?,
         ];
         headers.extend(self.session_token.map(|token| header(HeaderName::from_static(SESSION_TOKEN), token)).transpose()?);
         Ok(ExternalRequest {

@@ -1,6 +1,6 @@
 //! Addresses of the services of AWS, by region. An `endpoint` that is not empty replaces the address.
 
-use url::Url;
+use url::{Position, Url};
 
 use crate::{EngineError, FieldData, Host};
 
@@ -15,7 +15,7 @@ pub struct AwsService {
     pub(super) name: &'static str,
     /// Version of the API.
     pub(super) version: &'static str,
-    /// URL without a path.
+    /// URL, which has a path only behind a gateway.
     pub url: String,
     /// Region for signatures.
     pub region: String,
@@ -88,14 +88,21 @@ fn domain(region: &str) -> &'static str {
 /// Returns the endpoint in a request field, which may be empty.
 ///
 /// # Errors
-/// If the value is neither a host nor a URL without a path.
+/// If the value is neither a host nor a URL without a query.
 pub fn endpoint_in(data: &FieldData, field: &str) -> Result<Option<String>, EngineError> {
     let Some(endpoint) = data.text(field)? else { return Ok(None) };
-    let is_url = |url: &Url| ["http", "https"].contains(&url.scheme()) && matches!(url.path(), "" | "/") && url.host().is_some();
+    let is_url = |url: &Url| ["http", "https"].contains(&url.scheme()) && url.query().or(url.fragment()).is_none() && url.host().is_some();
     if !endpoint.is_empty() && !Url::parse(&with_scheme(&endpoint)).is_ok_and(|url| is_url(&url)) {
-        return Err(EngineError::invalid(format!("{field} must be a URL without a path, as in https://iam.amazonaws.com")));
+        return Err(EngineError::invalid(format!("{field} must be a URL without a query, as in https://iam.amazonaws.com")));
     }
     Ok(Some(endpoint))
+}
+
+/// Returns the URL of requests to `endpoint`, and their header `Host`. The path ends with a slash, as in AWS's SDK for Go.
+pub(crate) fn request_target(endpoint: &str) -> Option<(Url, String)> {
+    let url = Url::parse(&format!("{}/", endpoint.trim_end_matches('/'))).ok()?;
+    let host = url[Position::BeforeHost..Position::AfterPort].to_owned();
+    url.has_host().then_some((url, host))
 }
 
 fn or<'t>(text: &'t str, default: &'t str) -> &'t str {
@@ -110,6 +117,16 @@ fn with_scheme(endpoint: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn requests_go_to_the_path_of_the_endpoint() {
+        for (endpoint, host, path) in
+            [("https://a:443", "a", "/"), ("http://[::1]:81/", "[::1]:81", "/"), ("https://a/b c", "a", "/b%20c/")]
+        {
+            let target = request_target(endpoint).unwrap();
+            assert_eq!((target.1.as_str(), target.0.path()), (host, path));
+        }
+    }
 
     #[test]
     fn fips_endpoints_are_those_of_botocore() {
