@@ -53,6 +53,8 @@ pub struct EngineKind {
     pub is_self_contained: bool,
     /// Whether each of the `local` rows belongs to one lease, and is portable with it. Other engines with local rows have local leases.
     pub has_lease_rows: bool,
+    /// Whether secrets expire by themselves, so that a move of the mount ends their leases without revoking them.
+    pub secrets_survive_move: bool,
     /// Returns the API path below the mount for a row of the engine's storage. A query names an object that has no path.
     pub api_path: fn(&Mount, &str) -> String,
     /// Merges the values of a row that two primaries have written concurrently: this cluster's, and one that is handed over. `None` if they
@@ -100,6 +102,7 @@ impl EngineKind {
             mountable: true,
             is_self_contained: false,
             has_lease_rows: false,
+            secrets_survive_move: false,
             api_path,
             merge: |_, _, _| None,
             deletion_wins: |_| false,

@@ -30,7 +30,7 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(
         "remount",
         &[Update],
-        "Moves a mount to another path and revokes its leases.",
+        "Moves a mount to another path and revokes its leases. Certificates of PKI stay valid.",
         AsyncHandler(|api, call, txn| Box::pin(api.move_mount(call, txn))),
     )
     .fields(REMOUNT)

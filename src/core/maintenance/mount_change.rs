@@ -14,14 +14,20 @@ const PASSES: usize = 3;
 
 impl Maintenance {
     pub(super) async fn drain_mount(&self, id: &str, spec: &JobSpec, progress: &ProgressCounter) -> Result<(), EngineError> {
+        let spares_secrets = matches!(spec.kind, JobKind::MoveMount { .. }) && self.secrets_survive_move(id)?;
         for _ in 0..PASSES {
             if matches!(spec.kind, JobKind::DisableMount { .. }) {
                 MountPath::parse(&*self.ctx.namespaces()?, &spec.path).check_still_unprotected(&mut self.begin()?, id)?;
             }
-            let revocation = self.leases.bulk(OnFailure::Stop, progress);
+            let revocation = self.leases.bulk(OnFailure::Stop, progress).spare_secrets(spares_secrets);
             revocation.revoke_selected(&spec.path, |lease| lease.origin().mount_id == id).await?;
         }
         Ok(())
+    }
+
+    /// Returns `false` for a mount that is disabled.
+    pub(super) fn secrets_survive_move(&self, id: &str) -> Result<bool, EngineError> {
+        Ok(self.mounts.router()?.by_id(id).and_then(|mounted| mounted.engine()).is_some_and(|(kind, _)| kind.secrets_survive_move))
     }
 
     pub(super) fn disable_mount(&self, txn: &mut Txn, id: &str, spec: &JobSpec) -> Result<(), EngineError> {

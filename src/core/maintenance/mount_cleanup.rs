@@ -54,7 +54,8 @@ impl Maintenance {
     async fn revoke_left_leases(&self, id: &str, path: &str, progress: &ProgressCounter) -> Result<(), EngineError> {
         let has_left = || self.mounts.router().is_ok_and(|router| router.by_id(id).is_none_or(|mounted| mounted.mount.path != path));
         let is_selected = |lease: &LeaseRecord| lease.origin().mount_id == id && (has_left() || self.mounts.is_retired(lease.origin()));
-        self.leases.bulk(OnFailure::Continue, progress).revoke_selected(path, is_selected).await
+        let spares_secrets = has_left() && self.secrets_survive_move(id)?;
+        self.leases.bulk(OnFailure::Continue, progress).spare_secrets(spares_secrets).revoke_selected(path, is_selected).await
     }
 
     /// Deletes the copies and the row of a retired mount, unless it was retired again.

@@ -63,6 +63,7 @@ const INTERVAL: Duration = Duration::from_secs(10);
 pub static KIND: EngineKind = EngineKind {
     history: undo::HISTORY,
     local: &[acme::ROWS, certs::CERTS, certs::EXPIRES, revoke::REVOKED, revoke::LISTED, "cluster/"],
+    secrets_survive_move: true,
     api_path: hand_over::api_path,
     merge: hand_over::merge,
     deletion_wins: |row| row.starts_with(revoke::LISTED_COUNT),

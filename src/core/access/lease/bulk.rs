@@ -7,13 +7,15 @@ use super::LeaseManager;
 use super::lookup::{LeaseRecord, find};
 use super::workers::WORKERS_PER_MOUNT;
 use crate::access::Lease;
+use crate::access::token::entry::read_entry;
 use crate::base::row_locks::RowLockGuard;
 use crate::base::{WriteError, keys, portable};
 use crate::jobs::{JobSpec, JobStore, PagedScan, ProgressCounter, count_rows};
+use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::EngineError;
 use coffer_sites::Action;
 use coffer_types::limits::CONFLICT_RETRIES_MAX;
-use coffer_types::{RowKey, Scope};
+use coffer_types::{RowKey, Scope, Timestamp};
 
 /// Number of tokens in each tree that are marked at once. The others are invalid with their ancestor, and the sweep marks them.
 const MARKED_PER_TREE: usize = 4;
@@ -33,13 +35,14 @@ pub(crate) enum OnFailure {
 pub(crate) struct BulkRevocation<'a> {
     leases: &'a LeaseManager,
     on_failure: OnFailure,
+    spares_secrets: bool,
     progress: &'a ProgressCounter,
     last_error: Option<EngineError>,
 }
 
 impl LeaseManager {
     pub(crate) fn bulk<'a>(&'a self, on_failure: OnFailure, progress: &'a ProgressCounter) -> BulkRevocation<'a> {
-        BulkRevocation { leases: self, on_failure, progress, last_error: None }
+        BulkRevocation { leases: self, on_failure, spares_secrets: false, progress, last_error: None }
     }
 
     /// Runs a job that revokes the leases at its path, and waits for it. Stores no new job if there are none.
@@ -70,6 +73,11 @@ impl LeaseManager {
 }
 
 impl BulkRevocation<'_> {
+    /// With `true`, deletes the leases of secrets without calling their engine, unless their revocation is already pending.
+    pub fn spare_secrets(self, spares_secrets: bool) -> Self {
+        Self { spares_secrets, ..self }
+    }
+
     /// Revokes all leases below `prefix`, and the lease whose id is `prefix` without its final slash.
     pub async fn revoke_prefix(mut self, prefix: &str) -> Result<(), EngineError> {
         let named = keys::lease(prefix.trim_end_matches('/'));
@@ -105,17 +113,29 @@ impl BulkRevocation<'_> {
     async fn revoke_page(&mut self, page: &[RowKey], is_selected: impl Fn(&LeaseRecord) -> bool) -> Result<(), EngineError> {
         let LeaseManager { ctx, tokens, .. } = self.leases;
         let mut token_keys = Vec::new();
-        let mut secrets = Vec::new();
+        let (mut secrets, mut spared) = (Vec::new(), Vec::new());
         let mut txn = self.leases.begin()?;
         for id in page.iter().filter_map(|row| keys::split_lease(&row.path)) {
             match find(&mut txn, id)?.filter(&is_selected) {
                 Some(LeaseRecord::Token(key, _)) => token_keys.push(key),
+                Some(LeaseRecord::Secret(lease)) if self.spares_secrets && !is_ending(&mut txn, &lease, ctx.now())? => {
+                    spared.push(lease.id)
+                }
                 Some(LeaseRecord::Secret(lease)) => secrets.push(*lease),
                 None => {}
             }
         }
         drop(txn);
         ctx.write_each(&token_keys, |txn, key| Ok(tokens.revoke_tree(txn, key, ctx.now(), MARKED_PER_TREE)?)).await?;
+        let removed = ctx.write_each(&spared, |txn, id| {
+            if let Some(LeaseRecord::Secret(lease)) = find(txn, id)?
+                && !is_ending(txn, &lease, ctx.now())?
+            {
+                LeaseManager::remove(txn, &lease);
+            }
+            Ok(())
+        });
+        removed.await?;
         self.progress.advance(page.len() - secrets.len());
         self.revoke_secrets(secrets).await
     }
@@ -182,4 +202,10 @@ impl BulkRevocation<'_> {
         }
         Ok(())
     }
+}
+
+/// Reports whether the secret of `lease` is to be revoked anyway: the lease has expired or failed, or its token is revoked.
+fn is_ending(txn: &mut Txn, lease: &Lease, now: Timestamp) -> Result<bool, BarrierError> {
+    let is_due = lease.expires_ms <= now.0 || lease.is_revoking || lease.is_irrevocable;
+    Ok(is_due || read_entry(txn, &lease.token_key)?.is_some_and(|token| token.is_revoked))
 }
