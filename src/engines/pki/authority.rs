@@ -138,7 +138,9 @@ pub(super) async fn generate_root(call: &Call<'_>, storage: &mut Storage<'_>) ->
     let template = Template { serial, subject: subject.clone(), key: public, not_before, not_after, extensions };
     let algorithm = key.algorithm(key_type, data.integer("signature_bits")?.unwrap_or(0), data.flag("use_pss")?.unwrap_or(false));
     let der = key.sign(algorithm, &template.into_tbs(subject, algorithm)?).await?;
-    let issuer_id = issuers::add(call, storage, &issuer_name, &key_id, &ParsedCertificate::new(der.clone())?)?;
+    let issuer_id = issuers::add(call, storage, &issuer_name, &key_id, &ParsedCertificate::new(der.clone())?, Some(algorithm))?;
+    issuers::rechain(storage)?;
+    ISSUERS.added(storage, &issuer_id)?;
     certs::store_root(storage, &serial_text, &der);
 
     let text = format.text(pem::CERTIFICATE, &der);

@@ -1,27 +1,40 @@
 //! Certificate chains: pure.
 
+use std::cmp::Reverse;
+
 use super::x509::certificate::ParsedCertificate;
 
-/// For each certificate, the chain from itself up to a root, or as far as it is known, as indexes into `certificates`.
+/// For each certificate, itself and all authorities above it, as indexes into `certificates`. A chain begins with one complete path,
+/// through the parents that expire last, for clients that follow no other.
 pub(super) fn chains(certificates: &[ParsedCertificate]) -> Vec<Vec<usize>> {
-    let parents: Vec<Option<usize>> = certificates.iter().map(|certificate| parent(certificates, certificate)).collect();
-    let chain = |first| {
-        let mut chain = vec![first];
-        while let Some(next) = chain.last().and_then(|last| parents[*last]).filter(|next| !chain.contains(next)) {
-            chain.push(next);
+    let parents: Vec<Vec<usize>> = certificates.iter().map(|certificate| parents(certificates, certificate)).collect();
+    let chain = |first: usize| {
+        let (mut chain, mut pending, mut is_included) = (Vec::new(), vec![first], vec![false; certificates.len()]);
+        while let Some(next) = pending.pop() {
+            if !std::mem::replace(&mut is_included[next], true) {
+                chain.push(next);
+                pending.extend(parents[next].iter().rev());
+            }
         }
         chain
     };
     (0..certificates.len()).map(chain).collect()
 }
 
-/// Returns the authority that signed a certificate. Of several with the same key, the one that expires last.
-fn parent(certificates: &[ParsedCertificate], certificate: &ParsedCertificate) -> Option<usize> {
-    if certificate.is_self_issued() {
-        return None;
-    }
-    let signers = certificates.iter().enumerate().filter(|(_, other)| certificate.is_issued_by(other));
-    signers.max_by_key(|(_, signer)| signer.not_after()).map(|(at, _)| at)
+/// Returns all certificates of the authority that signed a certificate. The one that expires last comes first.
+fn parents(certificates: &[ParsedCertificate], certificate: &ParsedCertificate) -> Vec<usize> {
+    // Saves a verification for each pair of roots with the same name.
+    let is_self_signed = certificate.is_issued_by(certificate);
+    let is_parent = |other: &ParsedCertificate| (!is_self_signed || other.key() == certificate.key()) && certificate.is_issued_by(other);
+    let mut parents: Vec<usize> = (0..certificates.len()).rev().filter(|at| is_parent(&certificates[*at])).collect();
+    parents.sort_by_key(|at| Reverse(certificates[*at].not_after()));
+    parents
+}
+
+/// Reports whether a certificate of `chain` is a root. One that the former key of a root has signed for its new key is none.
+pub(super) fn is_root(chain: &[ParsedCertificate], certificate: &ParsedCertificate) -> bool {
+    let is_linked = || chain.iter().any(|other| other.key() != certificate.key() && certificate.is_issued_by(other));
+    certificate.is_self_issued() && (certificate.is_issued_by(certificate) || !is_linked())
 }
 
 #[cfg(test)]
@@ -64,8 +77,14 @@ mod tests {
             // Two that certify each other.
             signed(("a", 0), ("b", 1), 9),
             signed(("b", 1), ("a", 0), 9),
+            // A root, and the same key under its former one.
+            signed(("renewed", 2), ("renewed", 2), 9),
+            signed(("renewed", 2), ("renewed", 0), 9),
+            signed(("renewed", 0), ("renewed", 0), 9),
         ];
-        let expected: [&[usize]; 8] = [&[0], &[1, 0], &[2, 4, 3], &[3], &[4, 3], &[5], &[6, 7], &[7, 6]];
+        let expected: [&[usize]; 11] =
+            [&[0], &[1, 0], &[2, 4, 3, 1, 0], &[3], &[4, 3], &[5], &[6, 7], &[7, 6], &[8, 9, 10], &[9, 10], &[10]];
         assert_eq!(chains(&all), expected);
+        assert_eq!((0..all.len()).filter(|at| is_root(&all, &all[*at])).collect::<Vec<_>>(), [0, 3, 8, 10]);
     }
 }

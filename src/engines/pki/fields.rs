@@ -277,7 +277,7 @@ pub(super) const ISSUER: Fields = Fields::Typed(&[&[
 pub(super) const DEFAULT: Fields = Fields::Typed(&[&[Field::new("default", Text, "Required. The id or name of the default key.")]]);
 pub(super) const DEFAULT_ISSUER: Fields = Fields::Typed(&[&[
     Field::new("default", Text, "The id or name of the default issuer. Required, except for root/replace, where it is next."),
-    Field::new("default_follows_latest_issuer", Flag, "Makes each new issuer the default.").with_default("false"),
+    Field::new("default_follows_latest_issuer", Flag, "Makes each new issuer with a key the default.").with_default("false"),
 ]]);
 
 const REVOKED: &[Field] = &[
@@ -299,7 +299,11 @@ pub(super) const RESIGN_CRLS: Fields =
     Fields::Typed(&[&[Field::new("crls", List, "The revocation lists to combine, each in PEM and signed by the issuer.")], OF_SIGNED_LIST]);
 pub(super) const SIGN_REVOCATION_LIST: Fields = Fields::Typed(&[
     &[
-        Field::new("revoked_certs", Json, "The entries: objects with serial_number, revocation_time, and optionally extensions."),
+        Field::new(
+            "revoked_certs",
+            Json,
+            "The entries: objects with serial_number, revocation_time (RFC 3339 or Unix time), and optionally extensions.",
+        ),
         Field::new("extensions", Json, "More extensions of the list: objects with id (an OID), critical, and value (DER in base64)."),
     ],
     OF_SIGNED_LIST,

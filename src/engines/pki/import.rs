@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
+use super::issuers::Issuer;
 use super::references::ISSUERS;
 use super::x509::certificate::ParsedCertificate;
 use super::x509::key_pair::KeyPair;
@@ -69,14 +70,17 @@ pub(super) fn import(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply
     }
     let (key_ids, old_keys) = take_keys(call, storage, &result)?;
     let (issuer_ids, old_issuers, mapping) = take_certificates(call, storage, certificates)?;
+    issuers::rechain(storage)?;
+    let warnings = adopt(storage, &issuer_ids)?;
     let list = |ids: Vec<String>| if ids.is_empty() { Value::Null } else { json!(ids) };
-    let reply = Reply::json(json!({
+    let mut reply = Reply::json(json!({
         "existing_issuers": list(old_issuers),
         "existing_keys": list(old_keys),
         "imported_issuers": list(issuer_ids),
         "imported_keys": list(key_ids),
         "mapping": mapping,
     }));
+    reply.warnings.extend(warnings);
     Ok(if urls::load(storage)?.is_empty() { reply.warn(super::authority::NO_URLS) } else { reply })
 }
 
@@ -91,13 +95,12 @@ fn take_keys(call: &Call<'_>, storage: &mut Storage<'_>, result: &[KeyPair]) -> 
     let (mut new, mut old) = (Vec::new(), Vec::new());
     for key in result {
         let public = key.public()?;
-        if let Some(id) = keys::find(storage, &public)? {
-            old.push(id);
-            continue;
-        }
-        let id = keys::add(call, storage, "", key)?;
+        let (id, ids) = match keys::find(storage, &public)? {
+            Some(id) => (id, &mut old),
+            None => (keys::add(call, storage, "", key)?, &mut new),
+        };
         issuers::bind(storage, &id, &public)?;
-        new.push(id);
+        ids.push(id);
     }
     Ok((new, old))
 }
@@ -117,29 +120,31 @@ fn take_certificates(
             continue;
         }
         let key_id = keys::find(storage, certificate.key())?.unwrap_or_default();
-        let id = issuers::add(call, storage, "", &key_id, &certificate)?;
+        let id = issuers::add(call, storage, "", &key_id, &certificate, None)?;
         mapping.insert(id.clone(), key_id.into());
         new.push(id);
     }
-    prefer_with_key(storage, &new)?;
     Ok((new, old, mapping))
 }
 
-/// The first issuer becomes the default. In a chain, it is the first one with a key.
-fn prefer_with_key(storage: &mut Storage<'_>, new: &[String]) -> Result<(), EngineError> {
-    let mut defaults = ISSUERS.defaults(storage)?;
-    let has_key = |storage: &mut Storage<'_>, id: &String| {
-        Ok::<_, EngineError>(issuers::load(storage, id)?.is_some_and(|issuer| !issuer.key_id.is_empty()))
-    };
-    if !new.contains(&defaults.default) || has_key(storage, &defaults.default.clone())? {
-        return Ok(());
-    }
-    for id in new {
-        if has_key(storage, id)? {
-            defaults.default.clone_from(id);
-            ISSUERS.set_defaults(storage, &defaults);
-            break;
+/// Selects the default among the `new` issuers that have a key. Returns warnings about them.
+fn adopt(storage: &mut Storage<'_>, new: &[String]) -> Result<Vec<String>, EngineError> {
+    let all = issuers::all(storage)?;
+    let with_key = |id: &String| all.iter().find(|issuer| issuer.issuer_id == *id && !issuer.key_id.is_empty());
+    let signers: Vec<&Issuer> = new.iter().filter_map(with_key).collect();
+    let mut warnings = Vec::new();
+    match signers[..] {
+        [] => {}
+        [only] => ISSUERS.added(storage, &only.issuer_id)?,
+        [first, ..] => {
+            ISSUERS.set_if_unset(storage, &first.issuer_id)?;
+            warnings.push("Several imported issuers have a key: check the default in config/issuers.".to_owned());
         }
     }
-    Ok(())
+    for issuer in signers {
+        if !issuers::has_list_signer(&all, &issuer.parsed()?)? {
+            warnings.push(format!("The key usage of issuer {} lacks cRLSign, so it has no revocation list.", issuer.issuer_id));
+        }
+    }
+    Ok(warnings)
 }

@@ -113,7 +113,7 @@ pub(super) async fn sign_intermediate(engine: &Pki, call: &Call<'_>, storage: &m
     let chain: Vec<String> = std::iter::once(&der).chain(&signer.chain).map(|der| text(der)).collect();
     let mut reply = Reply::json(json!({
         "ca_chain": chain,
-        "certificate": if format == Format::Bundle { chain[..2.min(chain.len())].join("\n") } else { text(&der) },
+        "certificate": if format == Format::Bundle { chain.join("\n") } else { text(&der) },
         "expiration": not_after,
         "issuing_ca": text(&signer.certificate.der),
         "serial_number": serial_text,

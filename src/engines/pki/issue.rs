@@ -210,9 +210,8 @@ async fn certify(engine: &Pki, call: &Call<'_>, storage: &mut Storage<'_>, order
     let IssueRequest { role, names, private, .. } = order;
 
     let without_roots = data.flag("remove_roots_from_chain")?.unwrap_or(false);
-    let is_root = |at: usize| at + 1 == signer.chain.len() && signer.ends_in_root;
-    let chain = signer.chain.iter().enumerate().filter(|(at, _)| !(without_roots && is_root(*at)));
-    let chain: Vec<String> = chain.map(|(_, der)| format.text(pem::CERTIFICATE, der)).collect();
+    let chain = signer.chain.iter().zip(&signer.is_root).filter(|(_, is_root)| !(without_roots && **is_root));
+    let chain: Vec<String> = chain.map(|(der, _)| format.text(pem::CERTIFICATE, der)).collect();
     let certificate = format.text(pem::CERTIFICATE, &der);
     let bundle = || {
         let key = private.get("private_key").and_then(Value::as_str).map(str::to_owned);

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use quick_cache::sync::Cache;
 
 use super::issuers::{self, Issuer, Usage};
-use super::keys;
 use super::name_constraints::ChainConstraints;
 use super::references::ISSUERS;
 use super::signer::Signer;
@@ -15,6 +14,7 @@ use super::x509::algorithm::Algorithm;
 use super::x509::certificate::{ParsedCertificate, Template};
 use super::x509::key_type::KeyType;
 use super::x509::pem;
+use super::{chain, keys};
 use coffer_sdk::managed_key::ManagedKeys;
 use coffer_sdk::{EngineError, Storage};
 use coffer_types::Revision;
@@ -39,8 +39,8 @@ pub(super) struct LoadedIssuer {
     key: Option<Signer>,
     /// The issuer's certificate and those above it, in DER.
     pub(super) chain: Vec<Vec<u8>>,
-    /// Whether the chain ends in a root.
-    pub(super) ends_in_root: bool,
+    /// Whether each certificate of the chain is a root.
+    pub(super) is_root: Vec<bool>,
     constraints: ChainConstraints,
 }
 
@@ -76,11 +76,12 @@ impl IssuerCache {
 impl LoadedIssuer {
     fn open(
         storage: &mut Storage<'_>,
-        issuer: Issuer,
+        mut issuer: Issuer,
         revision: Option<Revision>,
         managed_keys: &ManagedKeys,
     ) -> Result<Self, EngineError> {
         let certificate = issuer.parsed()?;
+        issuer.usage = issuer.effective_usage(&certificate);
         let key = if issuer.key_id.is_empty() { None } else { Some(keys::open(storage, &issuer.key_id, managed_keys)?) };
         let chain = issuers::certificates(storage, issuer.chain())?;
         let chain: Vec<Vec<u8>> = chain.iter().filter_map(|text| pem::find(pem::CERTIFICATE, text)).collect();
@@ -90,7 +91,7 @@ impl LoadedIssuer {
             key_identifier: certificate.key_identifier(),
             key_type: KeyType::of(certificate.key()),
             key,
-            ends_in_root: parsed.last().is_some_and(ParsedCertificate::is_self_issued),
+            is_root: parsed.iter().map(|certificate| chain::is_root(&parsed, certificate)).collect(),
             constraints: ChainConstraints::new(&parsed),
             chain,
             certificate,
@@ -113,14 +114,17 @@ impl LoadedIssuer {
 
     /// Reports whether the issuer can sign revocation lists.
     pub(super) fn signs_lists(&self) -> bool {
-        self.certificate.may_sign_lists() && self.key(Usage::CrlSigning).is_ok()
+        self.key(Usage::CrlSigning).is_ok()
     }
 
     /// Returns the key and the algorithm that sign revocation lists or OCSP responses.
     pub(super) fn revocation_signer(&self, usage: Usage) -> Result<(&Signer, Algorithm), EngineError> {
         let (key, key_type) = self.key(usage)?;
         let requested = Algorithm::parse(&self.issuer.revocation_signature_algorithm).filter(|algorithm| algorithm.is_of(key_type));
-        Ok((key, requested.unwrap_or_else(|| key.algorithm(key_type, 0, false))))
+        let algorithm = requested.unwrap_or_else(|| key.algorithm(key_type, 0, false));
+        // OCSP clients that are written in Go cannot verify PSS.
+        let avoids_pss = usage == Usage::OcspSigning && algorithm.is_pss();
+        Ok((key, if avoids_pss { key.algorithm(key_type, algorithm.hash_bits(), false) } else { algorithm }))
     }
 
     /// Signs a certificate. `signature_bits` and `use_pss` are for RSA keys.
@@ -129,6 +133,9 @@ impl LoadedIssuer {
     /// If the issuer may not issue this certificate, or has no private key.
     pub(super) async fn sign(&self, template: Template, signature_bits: i64, use_pss: bool) -> Result<Vec<u8>, EngineError> {
         let (key, key_type) = self.key(Usage::IssuingCertificates)?;
+        if !self.certificate.may_sign_certificates() {
+            return Err(EngineError::invalid("the key usage of the issuer lacks keyCertSign, so clients would reject the certificate"));
+        }
         self.constraints.check(&template.extensions)?;
         let algorithm = key.algorithm(key_type, signature_bits, use_pss);
         key.sign(algorithm, &template.into_tbs(self.certificate.subject().clone(), algorithm)?).await

@@ -76,6 +76,11 @@ impl Issuer {
         if self.manual_chain.is_empty() { &self.chain } else { &self.manual_chain }
     }
 
+    /// Returns the stored usages that `certificate`, the issuer's own, permits.
+    pub(super) fn effective_usage(&self, certificate: &ParsedCertificate) -> BTreeSet<Usage> {
+        self.usage.iter().copied().filter(|usage| *usage != Usage::CrlSigning || certificate.may_sign_lists()).collect()
+    }
+
     /// # Errors
     /// If the issuer may not be used for that.
     pub(super) fn allow(&self, usage: Usage) -> Result<(), EngineError> {
@@ -109,7 +114,7 @@ impl Issuer {
             "ocsp_servers": ocsp_servers,
             "revocation_signature_algorithm": self.revocation_signature_algorithm,
             "revoked": self.revoked_ms > 0,
-            "usage": said(&self.usage),
+            "usage": said(&self.effective_usage(&self.parsed()?)),
         });
         if self.revoked_ms > 0 {
             let at = Timestamp(self.revoked_ms);
@@ -156,6 +161,18 @@ pub(super) fn default_expiry(storage: &mut Storage<'_>) -> Result<Option<coffer_
     Ok(Some(coffer_types::Timestamp::from_secs(issuer.parsed()?.not_after())))
 }
 
+/// Reports whether an issuer with the subject and key of `authority` can sign revocation lists.
+pub(super) fn has_list_signer(all: &[Issuer], authority: &ParsedCertificate) -> Result<bool, EngineError> {
+    for issuer in all.iter().filter(|issuer| !issuer.key_id.is_empty()) {
+        let certificate = issuer.parsed()?;
+        let is_same = certificate.subject() == authority.subject() && certificate.key() == authority.key();
+        if is_same && issuer.effective_usage(&certificate).contains(&Usage::CrlSigning) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// Finds an issuer by its id or name.
 ///
 /// # Errors
@@ -165,7 +182,7 @@ pub(super) fn find(storage: &mut Storage<'_>, reference: &str) -> Result<Issuer,
     load(storage, &id)?.ok_or_else(|| EngineError::invalid(format!("unable to find PKI issuer for reference: {reference}")))
 }
 
-/// Adds an issuer. Returns its id.
+/// Adds an issuer, and returns its id. The caller updates the chains and the default. `algorithm` signs its revocation lists.
 ///
 /// # Errors
 /// If its name is taken.
@@ -175,6 +192,7 @@ pub(super) fn add(
     name: &str,
     key_id: &str,
     certificate: &ParsedCertificate,
+    algorithm: Option<Algorithm>,
 ) -> Result<String, EngineError> {
     let id = random_uuid(call.mount.entropy.as_ref());
     ISSUERS.rename(storage, &id, "", name)?;
@@ -187,13 +205,11 @@ pub(super) fn add(
         manual_chain: Vec::new(),
         leaf_not_after_behavior: LeafNotAfter::default(),
         usage: USAGES.into_iter().map(|(_, usage)| usage).collect(),
-        revocation_signature_algorithm: String::new(),
+        revocation_signature_algorithm: algorithm.map_or("", Algorithm::name).to_owned(),
         revoked_ms: 0,
         urls: Urls::default(),
     };
     save(storage, &issuer);
-    ISSUERS.added(storage, &id)?;
-    rechain(storage)?;
     Ok(id)
 }
 
@@ -211,13 +227,14 @@ pub(super) fn rechain(storage: &mut Storage<'_>) -> Result<(), EngineError> {
     Ok(())
 }
 
-/// Binds issuers without a private key to the imported key `key_id`.
+/// Binds issuers without a private key to the imported key `key_id`. The first becomes the default if there is none.
 ///
 /// # Errors
 /// If a row is damaged.
 pub(super) fn bind(storage: &mut Storage<'_>, key_id: &str, key: &x509_cert::spki::SubjectPublicKeyInfoOwned) -> Result<(), EngineError> {
     for issuer in all(storage)?.into_iter().filter(|issuer| issuer.key_id.is_empty()) {
         if issuer.parsed()?.key() == key {
+            ISSUERS.set_if_unset(storage, &issuer.issuer_id)?;
             save(storage, &Issuer { key_id: key_id.to_owned(), ..issuer });
         }
     }
@@ -300,6 +317,9 @@ fn change(call: &Call<'_>, storage: &mut Storage<'_>, before: &Issuer, mut issue
                 "an issuer that was revoked cannot have the usage {}",
                 said(&BTreeSet::from([*usage]))
             )));
+        }
+        if issuer.usage != issuer.effective_usage(&issuer.parsed()?) {
+            return Err(EngineError::invalid("an issuer whose key usage lacks cRLSign cannot have the usage crl-signing"));
         }
     }
     if let Some(name) = data.text("revocation_signature_algorithm")? {
@@ -402,6 +422,12 @@ pub(super) fn write_default(call: &Call<'_>, storage: &mut Storage<'_>) -> Resul
         Some(reference) => ISSUERS.resolve(storage, reference)?,
     };
     let default_follows_latest_issuer = follows.unwrap_or(before.default_follows_latest_issuer);
+    let lacks_key = load(storage, &default)?.is_some_and(|issuer| issuer.key_id.is_empty());
     ISSUERS.set_defaults(storage, &Defaults { default, default_follows_latest_issuer });
-    read_default(storage)
+    let reply = read_default(storage)?;
+    Ok(if lacks_key {
+        reply.warn("The default issuer has no key in this mount, so it signs neither certificates nor lists.")
+    } else {
+        reply
+    })
 }

@@ -99,7 +99,8 @@ pub(super) async fn add_managed(call: &Call<'_>, storage: &mut Storage<'_>) -> R
     if !key.mechanism.signs() {
         return Err(EngineError::Invalid(format!("managed key {:?} encrypts, and cannot sign", key.name)));
     }
-    if let Some(id) = find(storage, &SubjectPublicKeyInfoOwned::from_der(key.public_key())?)? {
+    let public = SubjectPublicKeyInfoOwned::from_der(key.public_key())?;
+    if let Some(id) = find(storage, &public)? {
         let is_same = load(storage, &id)?.and_then(|stored| stored.managed).is_some_and(|stored| stored.name == key.name);
         return if is_same {
             Ok(Some(id))
@@ -111,6 +112,7 @@ pub(super) async fn add_managed(call: &Call<'_>, storage: &mut Storage<'_>) -> R
     KEYS.rename(storage, &id, "", &name)?;
     storage.put_json(&[KEYS.rows, &id].concat(), &Key { name, public: pem::encode(PUBLIC_KEY, key.public_key()), managed: Some(key) });
     KEYS.added(storage, &id)?;
+    issuers::bind(storage, &id, &public)?;
     Ok(Some(id))
 }
 
@@ -229,12 +231,14 @@ pub(super) fn import(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply
         return Err(EngineError::invalid("only a single key can be present within the pem_bundle for importing"));
     };
     let key = KeyPair::of_pem(label, der).ok_or_else(|| EngineError::invalid("the pem_bundle holds no private key that is supported"))?;
-    let known = find(storage, &key.public()?)?;
+    let public = key.public()?;
+    let known = find(storage, &public)?;
     let is_known = known.is_some();
     let id = match known {
         Some(id) => id,
         None => add(call, storage, &call.data().text("key_name")?.unwrap_or_default(), &key)?,
     };
+    issuers::bind(storage, &id, &public)?;
     let fields = load(storage, &id)?.map(|stored| described(&id, &stored)).unwrap_or_default();
     let reply = Reply::data(fields);
     Ok(if is_known { reply.warn("Key already imported, use key/ endpoint to update name.") } else { reply })

@@ -3,12 +3,13 @@
 
 use x509_cert::der::asn1::{Ia5String, OctetString};
 use x509_cert::ext::Extension;
+use x509_cert::ext::pkix::NameConstraints;
 use x509_cert::ext::pkix::constraints::name::GeneralSubtree;
 use x509_cert::ext::pkix::name::GeneralName;
-use x509_cert::ext::pkix::{NameConstraints, SubjectAltName};
 
 use super::allowed_names::is_below;
 use super::idna::to_ascii;
+use super::x509::alt_names;
 use super::x509::certificate::ParsedCertificate;
 use super::x509::extensions::{extension, find};
 use coffer_sdk::{EngineError, FieldData};
@@ -60,11 +61,11 @@ struct Authority {
 impl ChainConstraints {
     /// `chain` begins with the issuer.
     pub(super) fn new(chain: &[ParsedCertificate]) -> Self {
-        let authority = |(at, certificate): (usize, &ParsedCertificate)| {
+        let authority = |certificate: &ParsedCertificate| {
             let is_issuer = |above: &usize| !certificate.is_self_issued() && chain[*above].subject() == certificate.issuer();
-            Authority { constraints: find(certificate.extensions()), issuers: (at + 1..chain.len()).filter(is_issuer).collect() }
+            Authority { constraints: find(certificate.extensions()), issuers: (0..chain.len()).filter(is_issuer).collect() }
         };
-        Self(chain.iter().enumerate().map(authority).collect())
+        Self(chain.iter().map(authority).collect())
     }
 
     /// Checks that some path permits all alternative names among `extensions`.
@@ -72,15 +73,8 @@ impl ChainConstraints {
         if self.0.iter().all(|authority| authority.constraints.is_none()) {
             return Ok(());
         }
-        let Some(SubjectAltName(names)) = find(extensions) else { return Ok(()) };
-        // For each authority, a name that it forbids, or one for each path above it.
-        let mut violations: Vec<Option<&GeneralName>> = vec![None; self.0.len()];
-        for (at, authority) in self.0.iter().enumerate().rev() {
-            let own = authority.constraints.as_ref().and_then(|constraints| names.iter().find(|name| !permits(constraints, name)));
-            let inherited = authority.issuers.iter().map(|above| violations[*above]).reduce(Option::and).flatten();
-            violations[at] = own.or(inherited);
-        }
-        let Some(name) = violations[0] else { return Ok(()) };
+        let names = alt_names::find(extensions).map_err(|_| EngineError::invalid("the subject alternative names could not be parsed"))?;
+        let Some(name) = self.forbidden(&names.0) else { return Ok(()) };
         let name = match name {
             GeneralName::DnsName(text) | GeneralName::Rfc822Name(text) | GeneralName::UniformResourceIdentifier(text) => text.as_str(),
             _ => "an IP address of the certificate",
@@ -88,6 +82,23 @@ impl ChainConstraints {
         Err(EngineError::Invalid(format!(
             "the name constraints of the issuer's chain forbid {name}, so clients would reject the certificate"
         )))
+    }
+
+    /// Returns a forbidden name, unless a path to the top of the chain permits all `names`.
+    fn forbidden<'n>(&self, names: &'n [GeneralName]) -> Option<&'n GeneralName> {
+        let (mut forbidden, mut pending, mut is_visited) = (None, vec![0], vec![false; self.0.len()]);
+        while let Some(at) = pending.pop() {
+            if std::mem::replace(&mut is_visited[at], true) {
+                continue;
+            }
+            let Authority { constraints, issuers } = &self.0[at];
+            match constraints.as_ref().and_then(|constraints| names.iter().find(|name| !permits(constraints, name))) {
+                Some(name) => forbidden = forbidden.or(Some(name)),
+                None if issuers.is_empty() => return None,
+                None => pending.extend(issuers),
+            }
+        }
+        forbidden
     }
 }
 

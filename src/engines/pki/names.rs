@@ -6,13 +6,12 @@ use super::allowed_names::{is_common_name_allowed, is_host, is_name_allowed, mat
 use super::idna::to_ascii;
 use super::role::Role;
 use super::x509::alt_names::{AltNames, Utf8OtherName};
-use super::x509::extensions;
+use super::x509::oid;
 use super::x509::request::SigningRequest;
 use super::x509::subject::{COMMON_NAME, SERIAL_NUMBER, Subject, part, parts};
 use coffer_sdk::{EngineError, FieldData};
 use coffer_types::Cidr;
 use x509_cert::der::oid::db::rfc4519::UID;
-use x509_cert::ext::pkix::SubjectAltName;
 
 /// All names of a certificate.
 #[derive(Clone, PartialEq, Debug)]
@@ -47,9 +46,7 @@ pub(super) fn requested_names(role: &Role, data: &FieldData, request: Option<&Si
         return refused(format!("serial_number {serial_number} not allowed by this role"));
     }
     let of_request = request.filter(|_| role.use_csr_sans);
-    let mut alt_names = of_request.map_or_else(AltNames::default, |request| {
-        extensions::find::<SubjectAltName>(&request.extensions).map(|names| AltNames::of(&names)).unwrap_or_default()
-    });
+    let mut alt_names = of_request.map(|request| AltNames::of(&request.extensions)).unwrap_or_default();
     if !data.flag("exclude_cn_from_sans")?.unwrap_or(false) {
         add_host(&mut alt_names, to_ascii(&common_name).into_owned());
     }
@@ -142,12 +139,12 @@ fn check_other(role: &Role, other: &Utf8OtherName) -> Result<(), EngineError> {
     let allowed = role.allowed_other_sans.iter().filter_map(|allowed| Utf8OtherName::parse(allowed).ok());
     let mut of_oid = allowed.filter(|allowed| allowed.oid == other.oid).peekable();
     if of_oid.peek().is_none() {
-        return refused(format!("other SAN OID {} not allowed by this role", other.oid));
+        return refused(format!("other SAN OID {} not allowed by this role", oid::text(&other.oid)));
     }
     if of_oid.any(|allowed| matches(&allowed.value, &other.value)) {
         return Ok(());
     }
-    refused(format!("other SAN {} not allowed for OID {} by this role", other.value, other.oid))
+    refused(format!("other SAN {} not allowed for OID {} by this role", other.value, oid::text(&other.oid)))
 }
 
 #[cfg(test)]

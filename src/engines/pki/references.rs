@@ -25,7 +25,7 @@ pub(super) static KEYS: References = References { rows: "key/", names: "key-name
 pub(super) struct Defaults {
     /// The id; empty if there is none.
     pub(super) default: String,
-    /// For issuers: whether each new one becomes the default.
+    /// For issuers: whether each new one with a key becomes the default.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) default_follows_latest_issuer: bool,
 }
@@ -106,6 +106,11 @@ impl References {
             self.set_defaults(storage, &Defaults { default: id.to_owned(), ..before });
         }
         Ok(())
+    }
+
+    /// Makes `id` the default if there is none.
+    pub(super) fn set_if_unset(&self, storage: &mut Storage<'_>, id: &str) -> Result<(), BarrierError> {
+        if self.defaults(storage)?.default.is_empty() { self.added(storage, id) } else { Ok(()) }
     }
 
     /// Deletes an issuer or key with its name. Returns whether it was the default.

@@ -26,6 +26,7 @@ pub(super) const LISTED_COUNT: &str = "cluster/listed-count/";
 pub(super) const DELETED_ISSUER: &str = "00";
 
 const UNSHARED: &str = "Only this site has the revocation. The others receive it when this site reaches a primary again.";
+const UNLISTED: &str = "No revocation list has this certificate: its issuer is deleted, or lacks its key or the usage crl-signing.";
 
 /// The revocation of a certificate.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -75,12 +76,12 @@ pub(super) fn forget(storage: &mut Storage<'_>, serial: &str) -> Result<bool, Ba
     Ok(true)
 }
 
-/// Returns the issuer that signed a certificate.
-fn issuer_of(storage: &mut Storage<'_>, certificate: &ParsedCertificate) -> Result<Option<(Issuer, ParsedCertificate)>, EngineError> {
-    for issuer in issuers::all(storage)? {
+/// Returns the certificate of the issuer that signed a certificate.
+fn issuer_of(issuers: &[Issuer], certificate: &ParsedCertificate) -> Result<Option<ParsedCertificate>, EngineError> {
+    for issuer in issuers {
         let parsed = issuer.parsed()?;
         if certificate.is_issued_by(&parsed) {
-            return Ok(Some((issuer, parsed)));
+            return Ok(Some(parsed));
         }
     }
     Ok(None)
@@ -162,7 +163,8 @@ pub(super) fn revoke_now(
     let serial = certificate.serial();
     let text = pem::encode(pem::CERTIFICATE, &certificate.der);
     let is_itself = |issuer: &&Issuer| issuer.certificate == text && certificate.is_self_issued();
-    if let Some(issuer) = issuers::all(storage)?.iter().find(is_itself) {
+    let all = issuers::all(storage)?;
+    if let Some(issuer) = all.iter().find(is_itself) {
         return Err(EngineError::invalid(format!("adding issuer (id: {}) to its own CRL is not allowed", issuer.issuer_id)));
     }
     if let Some(revoked) = find(storage, &serial)? {
@@ -171,9 +173,9 @@ pub(super) fn revoke_now(
         let at = Timestamp(revoked.at_ms);
         return if has_copy { Ok(answer(at)) } else { share(storage, &serial, at) };
     }
-    let authority = match issuer_of(storage, certificate)? {
-        Some((_, issuer)) => authority(&issuer)?,
-        None if is_stored => DELETED_ISSUER.to_owned(),
+    let (authority, is_listed) = match issuer_of(&all, certificate)? {
+        Some(issuer) => (authority(&issuer)?, issuers::has_list_signer(&all, &issuer)?),
+        None if is_stored => (DELETED_ISSUER.to_owned(), false),
         None => {
             return Err(EngineError::invalid(format!("the certificate with serial {serial} was not issued by an issuer of this mount")));
         }
@@ -188,7 +190,8 @@ pub(super) fn revoke_now(
     let revoked = RevocationEntry { at_ms: now.0, authority };
     put(storage, &serial, &revoked);
     crl::changed(storage, now)?;
-    share(storage, &serial, now)
+    let reply = share(storage, &serial, now)?;
+    Ok(if is_listed { reply } else { reply.warn(UNLISTED) })
 }
 
 /// Passes a stored revocation on to the other sites, and returns its response.
@@ -244,8 +247,8 @@ pub(super) fn revoke_if_stored(storage: &mut Storage<'_>, serial: &str, now: Tim
 
 /// Stores the revocation of an issuer. A root is on no list.
 pub(super) fn put_of_issuer(storage: &mut Storage<'_>, certificate: &ParsedCertificate, at: Timestamp) -> Result<(), EngineError> {
-    let above = if certificate.is_self_issued() { None } else { issuer_of(storage, certificate)? };
-    let authority = above.map(|(_, above)| authority(&above)).transpose()?.unwrap_or_else(|| DELETED_ISSUER.to_owned());
+    let above = if certificate.is_self_issued() { None } else { issuer_of(&issuers::all(storage)?, certificate)? };
+    let authority = above.map(|above| authority(&above)).transpose()?.unwrap_or_else(|| DELETED_ISSUER.to_owned());
     storage.put_json(&[ISSUERS, &certificate.serial()].concat(), &RevocationEntry { at_ms: at.0, authority });
     Ok(())
 }

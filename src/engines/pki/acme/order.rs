@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use x509_cert::ext::pkix::{BasicConstraints, SubjectAltName};
+use x509_cert::ext::pkix::BasicConstraints;
 
 use super::authorization::{self, Authorization, State, is_id};
 use super::identifier::{self, Identifier};
@@ -188,7 +188,7 @@ pub async fn finalize(ctx: &AccountRequest<'_>, storage: &mut Storage<'_>, id: &
 
 /// Rejects a certificate signing request with other names than the order.
 fn check(ctx: &AccountRequest<'_>, order: &AcmeOrder, request: &SigningRequest, common_name: &str) -> Result<(), AcmeError> {
-    let names = extensions::find::<SubjectAltName>(&request.extensions).map(|names| AltNames::of(&names)).unwrap_or_default();
+    let names = AltNames::of(&request.extensions);
     if Identifier::of_request(common_name, &names).as_ref() != Some(&order.identifiers) {
         let ordered = order.identifiers.iter().map(Identifier::text).collect::<Vec<_>>().join(", ");
         return Err(refused(BAD_CSR, format!("the certificate request must name what was ordered, and nothing else: {ordered}")));

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use x509_cert::crl::{CertificateList, RevokedCert};
 use x509_cert::der::Decode;
-use x509_cert::der::asn1::{ObjectIdentifier, OctetString};
+use x509_cert::der::asn1::OctetString;
 use x509_cert::der::oid::AssociatedOid;
 use x509_cert::ext::Extension;
 use x509_cert::ext::pkix::{AuthorityKeyIdentifier, BaseCrlNumber, CrlNumber};
@@ -20,7 +20,7 @@ use super::super::validity::parse_time;
 use super::super::x509::algorithm::is_signed_by;
 use super::super::x509::certificate::{ParsedCertificate, signed_part, time};
 use super::super::x509::revocation_list::RevocationList;
-use super::super::x509::{pem, serial};
+use super::super::x509::{oid, pem, serial};
 use coffer_sdk::{Call, EngineError, FieldData, Reply, Storage, base64};
 
 /// How long a list is valid by default.
@@ -108,9 +108,9 @@ fn combined(lists: &[String], issuer: &ParsedCertificate) -> Result<Vec<RevokedC
 #[derive(Deserialize)]
 struct EntryInput {
     serial_number: String,
-    revocation_time: String,
-    #[serde(default)]
-    extensions: Vec<ExtensionInput>,
+    /// RFC 3339, or seconds since 1970.
+    revocation_time: Value,
+    extensions: Option<Vec<ExtensionInput>>,
 }
 
 #[derive(Deserialize)]
@@ -135,18 +135,20 @@ fn list<T: DeserializeOwned>(data: &FieldData, field: &str) -> Result<Vec<T>, En
 fn parse_entry(entry: EntryInput) -> Result<RevokedCert, String> {
     let EntryInput { serial_number, revocation_time, extensions } = entry;
     let number = serial::parse(&serial_number).and_then(|text| serial::number(&text));
-    let date = parse_time(&revocation_time).and_then(|secs| time(secs).ok());
-    let extensions = parse_extensions(extensions)?;
+    let secs = revocation_time.as_str().map_or(revocation_time.as_u64(), |text| text.parse().ok().or_else(|| parse_time(text)));
+    let date = secs.and_then(|secs| time(secs).ok());
+    let extensions = parse_extensions(extensions.unwrap_or_default())?;
     Ok(RevokedCert {
         serial_number: number.ok_or_else(|| format!("serial_number {serial_number:?} is not of the form 1a:2b:3c"))?,
-        revocation_date: date.ok_or_else(|| format!("revocation_time {revocation_time:?} is not of the form 2030-01-31T00:00:00Z"))?,
+        revocation_date: date
+            .ok_or_else(|| format!("revocation_time {revocation_time} is not of the form 2030-01-31T00:00:00Z or 1896048000"))?,
         crl_entry_extensions: (!extensions.is_empty()).then_some(extensions),
     })
 }
 
 fn parse_extensions(inputs: Vec<ExtensionInput>) -> Result<Vec<Extension>, String> {
     let parse = |ExtensionInput { id, critical, value }| {
-        let extn_id = ObjectIdentifier::new(&id).map_err(|_| format!("{id:?} is no OID"))?;
+        let extn_id = oid::parse(&id).ok_or_else(|| format!("{id:?} is no OID"))?;
         if [AuthorityKeyIdentifier::OID, CrlNumber::OID, BaseCrlNumber::OID].contains(&extn_id) {
             return Err(format!("the extension {id} is set by the engine"));
         }

@@ -86,7 +86,7 @@ async fn external_authorities_are_imported_with_their_keys() {
         // First the certificate, then its key: they find each other.
         write(&mut harness, "issuers/import/cert", json!({ "pem_bundle": certificate })).await;
         write(&mut harness, "roles/r", ANY()).await;
-        assert!(refused(&mut harness, "issue/r", json!({ "common_name": "a.b" })).await.contains("unable to use this issuer for signing"));
+        assert!(refused(&mut harness, "issue/r", json!({ "common_name": "a.b" })).await.contains("no default issuer"));
         write(&mut harness, "config/ca", json!({ "pem_bundle": private })).await;
         let issued = write(&mut harness, "issue/r", json!({ "common_name": "a.b" })).await;
         openssl.write("leaf.pem", text(&issued, "certificate"));

@@ -3,6 +3,7 @@
 mod acme;
 mod acme_client;
 mod authorities;
+mod imported;
 mod moved;
 mod requests;
 mod revocation;

@@ -110,3 +110,24 @@ async fn the_field_issuer_ref_selects_the_issuer_that_signs() {
         assert!(error.contains("issuer_ref is not the issuer"), "{path}: {error}");
     }
 }
+
+#[tokio::test]
+async fn other_names_in_a_request_are_checked_against_the_role() {
+    let openssl = OpenSsl::new();
+    let mut harness = with_any_role().await;
+    for oid in ["1.2.3", "1.2.128", "1.2.4294967295"] {
+        openssl.run(&format!(
+            "req -new -newkey ed25519 -nodes -keyout leaf.key -out leaf.csr -subj /CN=a.b -addext subjectAltName=otherName:{oid};UTF8:me"
+        ));
+        let error = refused(&mut harness, "sign/any", json!({ "csr": openssl.read("leaf.csr") })).await;
+        assert_eq!(error, format!("other SAN OID {oid} not allowed by this role"));
+        let role = json!({ "allow_any_name": true, "key_type": "any", "allowed_other_sans": format!("{oid};utf8:m*") });
+        write(&mut harness, "roles/other", role).await;
+        for path in ["sign/other", "sign-verbatim"] {
+            let names = signed(&openssl, &mut harness, path).await;
+            assert!(names.contains(&format!("othername: {oid}::me")), "{path}: {names}");
+        }
+    }
+    openssl.run("req -new -key leaf.key -out leaf.csr -subj /CN=a.b -addext subjectAltName=otherName:2.999.1;UTF8:me");
+    assert!(refused(&mut harness, "sign/any", json!({ "csr": openssl.read("leaf.csr") })).await.contains("OID of an otherName"));
+}

@@ -146,13 +146,22 @@ async fn a_list_is_signed_with_the_entries_of_the_request() {
     let entries = json!([
         { "serial_number": "1a-2b-3c", "revocation_time": at },
         { "serial_number": "1a:2b", "revocation_time": at, "extensions": reason },
+        { "serial_number": "1b", "revocation_time": 1_600_000_000, "extensions": null },
+        { "serial_number": "1c", "revocation_time": "1700000000" },
     ]);
     for entries in [entries.clone(), entries.to_string().into()] {
         let signed = write(&mut harness, sign, json!({ "revoked_certs": entries, "crl_number": 9 })).await;
         openssl.write("list.pem", text(&signed, "crl"));
         openssl.run("crl -in list.pem -noout -CAfile root.pem");
         let printed = openssl.run("crl -in list.pem -noout -text");
-        for part in ["Serial Number: 1A2B3C", "Serial Number: 1A2B\n", "May  6 07:08:09 2024 GMT", "Key Compromise"] {
+        for part in [
+            "Serial Number: 1A2B3C",
+            "Serial Number: 1A2B\n",
+            "May  6 07:08:09 2024 GMT",
+            "Sep 13 12:26:40 2020",
+            "Nov 14 22:13:20 2023",
+            "Key Compromise",
+        ] {
             assert!(printed.contains(part), "{part}: {printed}");
         }
     }
@@ -413,4 +422,20 @@ async fn max_crl_entries_counts_revocations_from_before_the_limit_and_not_tidied
     harness.call(Operation::Update, "tidy", json!({ "tidy_revoked_certs": true, "safety_buffer": 1 })).await.unwrap();
     harness.run_periodic(false).unwrap();
     assert!(revoke_new(&mut harness).await);
+}
+
+#[tokio::test]
+async fn a_root_signs_lists_like_its_certificate_but_ocsp_responses_without_pss() {
+    let openssl = OpenSsl::new();
+    let mut harness = mounted();
+    let root = json!({ "common_name": "Root", "use_pss": true, "signature_bits": 384 });
+    openssl.write("root.pem", text(&write(&mut harness, "root/generate/internal", root).await, "certificate"));
+    assert_eq!(harness.data(Read, "issuer/default", Value::Null).await["revocation_signature_algorithm"], "SHA384WithRSAPSS");
+    openssl.write("list.pem", raw(&mut harness, "crl/pem").await);
+    assert!(openssl.run("crl -in list.pem -noout -text -CAfile root.pem").contains("rsassaPss"));
+    openssl.run("ocsp -issuer root.pem -serial 1 -reqout request.der");
+    let request = json!({ "request": base64::encode(&openssl.read_bytes("request.der")) });
+    let Body::Raw(response) = harness.call(Operation::Update, "ocsp", request).await.unwrap().body else { panic!("no DER") };
+    openssl.write("response.der", response.bytes);
+    assert!(openssl.run("ocsp -respin response.der -resp_text -noverify").contains("sha384WithRSAEncryption"));
 }

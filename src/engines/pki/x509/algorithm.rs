@@ -84,6 +84,15 @@ impl Algorithm {
         }
     }
 
+    /// Returns the length of the hash, as in `signature_bits`.
+    pub fn hash_bits(self) -> i64 {
+        match self.hash() {
+            Hash::Sha2_384 => 384,
+            Hash::Sha2_512 => 512,
+            _ => 256,
+        }
+    }
+
     pub fn is_pss(self) -> bool {
         matches!(self, Self::PssSha256 | Self::PssSha384 | Self::PssSha512)
     }

@@ -2,12 +2,17 @@
 
 use std::net::IpAddr;
 
-use x509_cert::der::asn1::{Any, Ia5String, ObjectIdentifier};
-use x509_cert::der::{self, Tag};
+use x509_cert::der::asn1::{Any, AnyRef, Ia5String, ObjectIdentifier};
+use x509_cert::der::oid::AssociatedOid;
+use x509_cert::der::{self, Decode, Encode, Reader, SliceReader, Tag, TagNumber, Tagged};
+use x509_cert::ext::Extension;
 use x509_cert::ext::pkix::SubjectAltName;
 use x509_cert::ext::pkix::name::{GeneralName, OtherName};
 
-use super::subject;
+use super::{oid, subject};
+
+/// Tag of an `otherName`, and of the value in it.
+const OTHER_NAME: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber::N0 };
 
 /// A name whose type is an OID, as `1.3.6.1.4.1.311.20.2.3;utf8:user@example.com`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -37,16 +42,16 @@ impl Utf8OtherName {
         if !["utf8", "utf-8"].contains(&kind.trim().to_ascii_lowercase().as_str()) {
             return Err(format!("only utf8 other SANs are supported; found non-supported type in other SAN {text:?}"));
         }
-        let oid = ObjectIdentifier::new(oid.trim()).map_err(|_| format!("{:?} in other SAN is no OID", oid.trim()))?;
+        let oid = oid::parse(oid.trim()).ok_or_else(|| format!("{:?} in other SAN is no OID", oid.trim()))?;
         Ok(Self { oid, value: value.trim().to_owned() })
     }
 }
 
 impl AltNames {
     /// Returns the names in a certificate or a signing request whose types the API supports.
-    pub fn of(names: &SubjectAltName) -> Self {
+    pub fn of(extensions: &[Extension]) -> Self {
         let mut all = Self::default();
-        for name in &names.0 {
+        for name in &find(extensions).unwrap_or_default().0 {
             match name {
                 GeneralName::DnsName(name) => all.dns.push(name.to_string()),
                 GeneralName::Rfc822Name(name) => all.emails.push(name.to_string()),
@@ -88,6 +93,29 @@ impl AltNames {
     }
 }
 
+/// Returns the names among `extensions`, which may be none.
+///
+/// # Errors
+/// If they cannot be parsed.
+pub fn find(extensions: &[Extension]) -> der::Result<SubjectAltName> {
+    let extension = extensions.iter().find(|extension| extension.extn_id == SubjectAltName::OID);
+    let names = extension.map(|extension| Vec::<Any>::from_der(extension.extn_value.as_bytes())).transpose()?;
+    names.iter().flatten().map(general_name).collect::<der::Result<_>>().map(SubjectAltName)
+}
+
+/// Decodes a name. `x509-cert` rejects an `otherName` with a short OID.
+fn general_name(name: &Any) -> der::Result<GeneralName> {
+    if name.tag() != OTHER_NAME {
+        return GeneralName::from_der(&name.to_der()?);
+    }
+    let mut reader = SliceReader::new(name.value())?;
+    let (id, value) = (AnyRef::decode(&mut reader)?, AnyRef::decode(&mut reader)?);
+    id.tag().assert_eq(Tag::ObjectIdentifier)?;
+    value.tag().assert_eq(OTHER_NAME)?;
+    let type_id = oid::decode(id.value()).ok_or_else(|| Tag::ObjectIdentifier.value_error())?;
+    reader.finish(GeneralName::OtherName(OtherName { type_id, value: Any::from_der(value.value())? }))
+}
+
 fn ip(bytes: &[u8]) -> Option<IpAddr> {
     let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
     v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
@@ -107,7 +135,7 @@ mod tests {
             others: vec![Utf8OtherName::parse("1.3.6.1.4.1.311.20.2.3;UTF8:me@example.com").unwrap()],
         };
         let doubled = AltNames { dns: [names.dns.clone(), names.dns.clone()].concat(), ..names.clone() };
-        assert_eq!(AltNames::of(&doubled.encoded().unwrap()), names);
+        assert_eq!(AltNames::of(&[super::super::extensions::extension(false, &doubled.encoded().unwrap()).unwrap()]), names);
         assert!(AltNames { dns: vec!["ü.example".to_owned()], ..AltNames::default() }.encoded().is_err());
         for invalid in ["1.2.3", "1.2.3;utf8", "1.2.3;int:4", "x;utf8:4"] {
             assert!(Utf8OtherName::parse(invalid).is_err(), "{invalid}");

@@ -111,6 +111,10 @@ impl ParsedCertificate {
     pub fn may_sign_lists(&self) -> bool {
         extensions::find::<KeyUsage>(self.extensions()).is_none_or(|usage| usage.crl_sign())
     }
+    /// Reports whether the key may sign certificates. Without a key usage extension, it may.
+    pub fn may_sign_certificates(&self) -> bool {
+        extensions::find::<KeyUsage>(self.extensions()).is_none_or(|usage| usage.key_cert_sign())
+    }
     /// Returns the subject key identifier, which certificates of this authority contain.
     pub fn key_identifier(&self) -> Vec<u8> {
         let message = extensions::find::<SubjectKeyIdentifier>(self.extensions());

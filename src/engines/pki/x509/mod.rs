@@ -8,6 +8,7 @@ pub mod certificate;
 pub mod extensions;
 pub mod key_pair;
 pub mod key_type;
+pub mod oid;
 pub mod pem;
 pub mod policies;
 pub mod request;

@@ -30,7 +30,7 @@ pub fn parse(text: &str) -> Result<PolicyInformation, String> {
         false => PolicyDescription { oid: text.to_owned(), cps: String::new(), notice: String::new() },
     };
     let policy_identifier =
-        ObjectIdentifier::new(&described.oid).map_err(|_| format!("policy identifier {:?} is no valid OID", described.oid))?;
+        super::oid::parse(&described.oid).ok_or_else(|| format!("policy identifier {:?} is no valid OID", described.oid))?;
     let qualifiers = qualifiers(&described).map_err(|_| format!("the cps of policy {} must be ASCII", described.oid))?;
     Ok(PolicyInformation { policy_identifier, policy_qualifiers: (!qualifiers.is_empty()).then_some(qualifiers) })
 }

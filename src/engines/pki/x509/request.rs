@@ -4,7 +4,7 @@ use x509_cert::attr::{Attribute, Attributes};
 use x509_cert::der::asn1::{Any, OctetString};
 use x509_cert::der::oid::AssociatedOid;
 use x509_cert::der::oid::db::rfc5912::ID_EXTENSION_REQ;
-use x509_cert::der::{self, Decode, Encode, Tag, TagNumber, Tagged as _};
+use x509_cert::der::{self, Decode, Encode, ErrorKind, Tag, TagNumber, Tagged as _};
 use x509_cert::ext::Extension;
 use x509_cert::ext::pkix::SubjectAltName;
 use x509_cert::ext::pkix::name::GeneralName;
@@ -14,7 +14,7 @@ use x509_cert::spki::SubjectPublicKeyInfoOwned;
 
 use super::algorithm::proves_possession;
 use super::certificate::signed_part;
-use super::pem;
+use super::{alt_names, pem};
 
 /// A certificate signing request. Its signature proves that the client has the private key.
 #[derive(Clone, Debug)]
@@ -71,10 +71,9 @@ fn drop_registered_ids(alt_names: &mut Extension) -> der::Result<()> {
 
 /// Rejects names that certificates must not contain: they would be left out, or copied into a certificate that many clients cannot read.
 fn check_alt_names(extensions: &[Extension]) -> Result<(), String> {
-    let Some(extension) = extensions.iter().find(|extension| extension.extn_id == SubjectAltName::OID) else { return Ok(()) };
-    let names = SubjectAltName::from_der(extension.extn_value.as_bytes());
-    let names = names.map_err(|_| {
-        "the subject alternative names of the certificate request could not be parsed: hosts must be ASCII, as xn--bcher-kva.example.com"
+    let names = alt_names::find(extensions).map_err(|error| match error.kind() {
+        ErrorKind::Value { tag: Tag::ObjectIdentifier } => "the OID of an otherName in the certificate request is invalid or not supported",
+        _ => "the subject alternative names of the certificate request could not be parsed: hosts must be ASCII, as xn--bcher-kva.example.com",
     })?;
     let is_mapped = |name: &GeneralName| matches!(name, GeneralName::IpAddress(ip) if ip.as_bytes().starts_with(&IPV4_MAPPED));
     if names.0.iter().any(is_mapped) {

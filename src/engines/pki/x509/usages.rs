@@ -66,7 +66,7 @@ pub fn key_usage(names: &[String]) -> Result<Option<KeyUsage>, String> {
 pub fn extended(names: &[String], oids: &[String]) -> Result<Vec<ObjectIdentifier>, String> {
     let names = names.iter().map(|name| find(&EXTENDED, "ExtKeyUsage", name));
     let invalid = |oid: &String| format!("{oid:?} could not be parsed as a valid oid for an extended key usage");
-    names.chain(oids.iter().map(|oid| ObjectIdentifier::new(oid).map_err(|_| invalid(oid)))).collect()
+    names.chain(oids.iter().map(|oid| super::oid::parse(oid).ok_or_else(|| invalid(oid)))).collect()
 }
 
 #[cfg(test)]

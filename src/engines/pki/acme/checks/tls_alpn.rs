@@ -3,13 +3,11 @@
 
 use x509_cert::der::Decode;
 use x509_cert::der::asn1::{ObjectIdentifier, OctetString};
-use x509_cert::ext::pkix::SubjectAltName;
 
 use super::Check;
 use crate::pki::acme::problem::{CONNECTION, INCORRECT_RESPONSE, Problem, TLS};
 use crate::pki::x509::alt_names::AltNames;
 use crate::pki::x509::certificate::ParsedCertificate;
-use crate::pki::x509::extensions;
 use coffer_crypto::mac::sha256;
 
 const PROTOCOL: &str = "acme-tls/1";
@@ -19,7 +17,7 @@ const ACME_IDENTIFIER: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.
 
 /// Checks that `certificate` has `digest` for `host`, and no other names.
 fn shows(certificate: &ParsedCertificate, host: &str, digest: &[u8]) -> bool {
-    let names = extensions::find::<SubjectAltName>(certificate.extensions()).map(|names| AltNames::of(&names)).unwrap_or_default();
+    let names = AltNames::of(certificate.extensions());
     let is_for_host =
         matches!(&names.dns[..], [name] if name.eq_ignore_ascii_case(host)) && AltNames { dns: Vec::new(), ..names } == AltNames::default();
     let mut output = certificate.extensions().iter().filter(|extension| extension.extn_id == ACME_IDENTIFIER);
