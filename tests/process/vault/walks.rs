@@ -89,7 +89,24 @@ mod beside_vault {
         )*};
     }
 
-    walks!(approle, identity, jwt, kv, mounts, oidc_provider, pki, pki_issuers, policies, ssh, tokens, totp, transit, userpass);
+    walks!(
+        approle,
+        identity,
+        jwt,
+        kv,
+        mounts,
+        oidc_provider,
+        pki,
+        pki_imports,
+        pki_issuers,
+        policies,
+        ssh,
+        tokens,
+        totp,
+        transit,
+        transit_imports,
+        userpass
+    );
 
     mod consul {
         walks!(consul);
