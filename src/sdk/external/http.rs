@@ -19,6 +19,7 @@ use super::{Backoff, Connector, ExternalError, RetryAfter, TlsTrust, host_and_po
 /// Default timeout of a request.
 const CALL_MAX: Duration = Duration::from_secs(10);
 const RETRIES: u32 = 2;
+const USER_AGENT: &str = concat!("coffer/", env!("CARGO_PKG_VERSION"));
 /// Default maximum size of a response, in bytes.
 const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
 
@@ -95,10 +96,12 @@ pub async fn call_once(connector: &dyn Connector, call: ExternalRequest, trust: 
     }
     let failed = |error: &dyn Display| request_error(&uri, error);
     let mut request = Request::builder().method(call.method).uri(&uri);
-    if !call.headers.iter().any(|(name, _)| name == header::HOST) {
-        request = request.header(header::HOST, authority.as_str());
+    // The caller's values prevail, because a signature may cover them.
+    for (name, default) in [(header::HOST, authority.as_str()), (header::USER_AGENT, USER_AGENT)] {
+        if !call.headers.iter().any(|(present, _)| *present == name) {
+            request = request.header(name, default);
+        }
     }
-    request = request.header(header::USER_AGENT, concat!("coffer/", env!("CARGO_PKG_VERSION")));
     for (name, value) in call.headers {
         request = request.header(name, value);
     }
@@ -188,14 +191,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_signed_request_is_sent_with_its_host_header() {
+    async fn a_signed_request_is_sent_with_its_own_headers() {
         let connector = TestConnector::default();
         connector.listen("proxy.example", 80, |mut stream| async move {
             let request = said(&mut stream).await;
             assert!(request.contains("host: sts.example\r\n") && !request.contains("proxy.example"), "{request}");
+            assert!(request.contains("user-agent: ruby\r\n") && !request.contains("coffer/"), "{request}");
             stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await.unwrap();
         });
-        let headers = vec![(header::HOST, HeaderValue::from_static("sts.example"))];
+        let headers = vec![(header::HOST, HeaderValue::from_static("sts.example")), (header::USER_AGENT, HeaderValue::from_static("ruby"))];
         let asked = ExternalRequest { url: "http://proxy.example/".to_owned(), headers, ..ExternalRequest::default() };
         assert_eq!(call(&connector, asked, &TlsTrust::default()).await.unwrap().status, 200);
     }
