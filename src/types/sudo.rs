@@ -48,6 +48,7 @@ const PATHS: &[&str] = &[
     "sys/replication/performance/divergence/export/*",
     "sys/replication/performance/divergence/hand-over",
     "sys/replication/performance/divergence/take-over",
+    "sys/replication/performance/primary/compromised",
     "sys/replication/performance/primary/secondary-token",
     "sys/replication/performance/reindex",
     "sys/replication/primary/secondary-token",

@@ -26,7 +26,8 @@ const REFUSALS_MAX: u32 = 12;
 const PREFLIGHT: &str = "sys/internal/ui/mounts/";
 
 /// Paths that manage the members of a set, and that only its primary serves. Those that change the role of a site are not among them.
-const PRIMARY_PATHS: [&str; 3] = [
+const PRIMARY_PATHS: [&str; 4] = [
+    "sys/replication/performance/primary/compromised",
     "sys/replication/performance/primary/paths-filter/",
     "sys/replication/performance/primary/revoke-secondary",
     "sys/replication/performance/primary/secondary-token",

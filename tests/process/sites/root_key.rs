@@ -211,10 +211,10 @@ mod heavy {
                 secondary.nodes.iter().for_each(|node| assert_eq!(read(node, &tester, "before").as_deref(), Some("before")));
             }
         });
-        dr::wait_until_equal(secondary.active(), copy.active());
+        copy.nodes.iter().for_each(|node| dr::wait_until_equal(secondary.active(), node));
         let nodes = primary.nodes.iter().chain(&secondary.nodes).chain(&copy.nodes);
         assert_eq!(nodes.map(seal_count).sum::<usize>(), 0);
-        assert!(!fs::read_to_string(copy.active().log_path()).unwrap().contains("filled again"));
+        assert!(copy.nodes.iter().all(|node| !fs::read_to_string(node.log_path()).unwrap().contains("filled again")));
 
         for cluster in [&mut primary, &mut copy] {
             cluster.nodes.iter_mut().for_each(Node::kill);
