@@ -5,7 +5,7 @@
 use pgp::composed::{Deserializable, MessageBuilder, SignedPublicKey, SignedPublicSubKey};
 use pgp::crypto::sym::SymmetricKeyAlgorithm;
 use pgp::packet::{KeyFlags, Signature, SignatureType};
-use pgp::types::{KeyDetails, Tag};
+use pgp::types::{EcdsaPublicParams, KeyDetails, PublicParams, Tag};
 
 use coffer_crypto::entropy::{Entropy, EntropyRng, OsEntropy};
 use coffer_types::Timestamp;
@@ -34,6 +34,9 @@ pub enum PgpError {
          `gpg --quick-add-key {0} rsa3072 encr`, and export the key again"
     )]
     Algorithm(String),
+    /// The signatures of the primary key with this fingerprint can't be verified, because of its curve.
+    #[error("the PGP key {0} uses the unsupported curve {1}: use a key with RSA, Curve25519 or a NIST curve")]
+    Curve(String, String),
     /// The library has failed.
     #[error("failed to encrypt with the PGP key {0}")]
     Failed(String),
@@ -69,6 +72,9 @@ impl PgpKey {
         let (keys, _) = SignedPublicKey::from_reader_many(bytes).map_err(|_| PgpError::Format)?;
         let mut keys = keys.take(2);
         let (Some(Ok(key)), None) = (keys.next(), keys.next()) else { return Err(PgpError::Format) };
+        if let PublicParams::ECDSA(EcdsaPublicParams::Unsupported { curve, .. }) = key.primary_key.public_params() {
+            return Err(PgpError::Curve(fingerprint(&key), curve.to_string()));
+        }
         let seconds = now.0 / 1000;
         let own = own_signature(&key).filter(|own| !is_revoked(&key) && !is_expired(&key.primary_key, own, seconds));
         let unusable = || PgpError::Unusable(fingerprint(&key));

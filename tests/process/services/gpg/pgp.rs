@@ -149,6 +149,7 @@ fn init_refuses_keys_that_would_not_encrypt() {
         (format!("-pgp-keys={}", old.display()), "-pgp-keys is not applicable to the seal of this server"),
         (format!("-root-token-pgp-key={}", carriage_returns.display()), "contains no key"),
         ("-recovery-pgp-keys=".to_owned(), "-recovery-pgp-keys names no file"),
+        (format!("-recovery-pgp-keys={}", gpg.create("curve", "brainpoolP256r1", &[]).display()), "unsupported curve brainpoolP256r1"),
         (old_key.clone(), "Code: 400"),
         (old_key.clone(), "such as ElGamal or a Brainpool curve: add a subkey"),
     ] {
