@@ -167,6 +167,22 @@ impl<'f> StanzaReader<'f> {
         }
     }
 
+    /// Rejects an unsupported limit that is stricter than `default`. A higher one remains an unknown field.
+    pub fn refuse_below(&self, name: &str, default: u64, remedy: &str) -> Result<(), ConfigError> {
+        let number = |value: &Value| value.as_u64().or_else(|| parse_bytes(value.as_str()?));
+        match self.fields.iter().find(|field| field.name == name && number(&field.value).is_some_and(|limit| (1..default).contains(&limit)))
+        {
+            Some(field) => Err(ConfigError::at(self.file, field.line, format!("{name} below {default} is not supported: {remedy}"))),
+            None => Ok(()),
+        }
+    }
+
+    /// Accepts booleans that are true, because the program always behaves that way. Other values remain unknown fields.
+    pub fn accept_true(&mut self, names: &[&str]) {
+        let is_true = |value: &Value| parse_lenient_bool(value.to_string().trim_matches('"')) == Some(true);
+        self.fields.retain(|field| !names.contains(&field.name.as_str()) || !is_true(&field.value));
+    }
+
     /// Reports unknown fields.
     pub fn finish(self, warnings: &mut Vec<String>) {
         for field in self.fields {

@@ -7,6 +7,7 @@ mod fields;
 mod log;
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod reference;
+mod socket;
 mod tls;
 mod tree;
 
@@ -16,6 +17,7 @@ use std::path::{Path, PathBuf};
 pub use address::fill_address;
 pub use fields::{StanzaReader, unknown};
 pub use log::Log;
+pub use socket::{SocketConfig, SocketFile};
 pub use tls::NO_CIPHER_SUITE;
 pub use tree::{Field, Shape, Stanza, parse, parse_except};
 
@@ -82,6 +84,11 @@ pub fn load_except(path: &Path, shape: &Shape, keys: &[&str]) -> Result<Vec<(Str
 /// If the file cannot be read, or is no text.
 pub fn read_text(path: &Path) -> Result<String, String> {
     text::decode(std::fs::read(path).map_err(|error| error.to_string())?).map_err(|error| error.to_string())
+}
+
+/// Reports whether `path` is a pipe or a device, which can be read only once.
+pub fn is_stream(path: &Path) -> bool {
+    path.metadata().is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir())
 }
 
 /// Returns whether `path` is a folder without configuration files.

@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use super::{ConfigError, StanzaReader};
-use coffer_telemetry::{Level, LogOptions};
+use coffer_telemetry::{Level, LogOptions, LogRotation};
+use coffer_types::Ttl;
 
 const LEVELS: &str = "trace, debug, info, warn or error";
 const FORMATS: &str = "standard or json";
@@ -17,6 +18,8 @@ pub struct Log {
     pub is_json: bool,
     /// File that gets a copy of the log.
     pub file: Option<PathBuf>,
+    /// Settings `log_rotate_*`.
+    pub rotation: LogRotation,
 }
 
 fn level(text: &str) -> Option<String> {
@@ -40,6 +43,38 @@ impl Log {
         self.level = fields.known_text("log_level", level, LEVELS)?.or(self.level.take());
         self.is_json = fields.known_text("log_format", is_json, FORMATS)?.unwrap_or(self.is_json);
         self.file = fields.text("log_file")?.map(PathBuf::from).or(self.file.take());
+        Ok(())
+    }
+
+    /// Applies the keys `log_rotate_*` of a file.
+    ///
+    /// # Errors
+    /// The first mistake.
+    pub fn merge_rotation(&mut self, fields: &mut StanzaReader<'_>) -> Result<(), ConfigError> {
+        for name in ["log_rotate_bytes", "log_rotate_duration", "log_rotate_max_files"] {
+            if let Some(text) = fields.text(name)? {
+                self.set_rotation(name, &text)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sets the key `log_rotate_*` or the flag `-log-rotate-*` called `name`. Zero disables a limit.
+    ///
+    /// # Errors
+    /// If the value is invalid.
+    pub fn set_rotation(&mut self, name: &str, text: &str) -> Result<(), ConfigError> {
+        let invalid = |expected: &str| ConfigError::whole(format!("{name} must be {expected}, but is {text:?}"));
+        let number = || text.trim().parse::<i64>().map_err(|_| invalid("a whole number"));
+        if name.ends_with("duration") {
+            let age = Ttl::parse(text).map_err(|_| invalid("a duration such as 24h"))?;
+            self.rotation.age = (age != Ttl::ZERO).then(|| age.duration());
+        } else if name.ends_with("bytes") {
+            self.rotation.bytes = u64::try_from(number()?).ok().filter(|bytes| *bytes > 0);
+        } else {
+            // A negative number retains no file.
+            self.rotation.max_files = Some(number()?).filter(|count| *count != 0).map(|count| usize::try_from(count).unwrap_or(0));
+        }
         Ok(())
     }
 
@@ -69,6 +104,6 @@ impl Log {
 
     /// Returns the options to initialize the log.
     pub fn options(&self) -> LogOptions {
-        LogOptions { level: self.level(), is_json: self.is_json, file: self.file.clone() }
+        LogOptions { level: self.level(), is_json: self.is_json, file: self.file.clone(), file_name: "vault.log", rotation: self.rotation }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Not here: which keys exist.
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::ConfigError;
 use coffer_types::hcl::{self, HclItem, HclValue};
@@ -33,6 +33,16 @@ pub struct Stanza {
     pub unparsed: Vec<HclItem>,
     /// Line. Zero: unknown.
     pub line: usize,
+}
+
+impl Stanza {
+    /// Returns fields and inner stanzas as a list of objects, because keys may repeat. A label is a further level.
+    pub fn to_json(&self) -> Value {
+        let object = |name: &str, value| Value::Object(Map::from_iter([(name.to_owned(), value)]));
+        let fields = self.fields.iter().map(|field| object(&field.name, field.value.clone()));
+        let members = fields.chain(self.blocks.iter().map(|block| object(&block.name, block.to_json()))).collect();
+        if self.label.is_empty() { members } else { object(&self.label, members) }
+    }
 }
 
 /// Keys of stanzas, which the syntax of JSON and `key = { … }` does not show.

@@ -2,15 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::fs::{File, OpenOptions};
-use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
+use super::log_file::{LogFile, LogRotation};
 use super::monitor;
-use arc_swap::ArcSwap;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::registry::LookupSpan;
@@ -81,6 +80,10 @@ pub struct LogOptions {
     pub is_json: bool,
     /// A log file besides standard error.
     pub file: Option<PathBuf>,
+    /// Name of the log file if `file` is a folder.
+    pub file_name: &'static str,
+    /// Rotation of the log file.
+    pub rotation: LogRotation,
 }
 
 /// Logging could not start.
@@ -189,32 +192,6 @@ impl Levels {
     }
 }
 
-/// A log file that can be reopened while other threads write to it.
-#[derive(Clone, Debug)]
-struct LogFile {
-    path: PathBuf,
-    current: Arc<ArcSwap<File>>,
-}
-
-impl LogFile {
-    fn open(path: &Path) -> Result<Self, LogsError> {
-        Ok(Self { path: path.to_owned(), current: Arc::new(ArcSwap::from_pointee(append_to(path)?)) })
-    }
-}
-
-impl Write for LogFile {
-    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        self.current.load().as_ref().write(line)
-    }
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-fn append_to(path: &Path) -> Result<File, LogsError> {
-    OpenOptions::new().create(true).append(true).open(path).map_err(|error| LogsError::File(path.to_owned(), error))
-}
-
 impl Logs {
     /// Starts logging.
     ///
@@ -223,7 +200,9 @@ impl Logs {
     pub fn start(options: &LogOptions) -> Result<Self, LogsError> {
         let levels = Levels { configured: options.level, overrides: BTreeMap::new() };
         let (filter, handle) = reload::Layer::new(levels.targets());
-        let file = options.file.as_deref().map(LogFile::open).transpose()?;
+        let open =
+            |path: &PathBuf| LogFile::open(path, options.file_name, options.rotation).map_err(|error| LogsError::File(path.clone(), error));
+        let file = options.file.as_ref().map(open).transpose()?;
         let mut outputs: Vec<Box<dyn Layer<Registry> + Send + Sync>> = vec![lines_to(io::stderr, options.is_json)];
         if let Some(file) = file.clone() {
             outputs.push(lines_to(move || file.clone(), options.is_json));
@@ -241,16 +220,7 @@ impl Logs {
     /// # Errors
     /// If that fails. The log continues in the file that was open.
     pub fn reopen(&self) -> Result<(), LogsError> {
-        if let Some(file) = &self.file {
-            let is_new = !file.path.exists();
-            let opened = append_to(&file.path)?;
-            // Give the new file the mode and owner of the previous one.
-            if let Some(previous) = file.current.load().metadata().ok().filter(|_| is_new) {
-                let _ = opened.set_permissions(previous.permissions());
-            }
-            file.current.store(Arc::new(opened));
-        }
-        Ok(())
+        self.file.iter().try_for_each(|file| file.reopen().map_err(|error| LogsError::File(file.path().to_owned(), error)))
     }
 
     /// Sets the configured level of all loggers.
@@ -286,26 +256,9 @@ where
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt;
+    use std::path::Path;
 
     use super::*;
-
-    #[test]
-    fn a_reopened_log_file_receives_later_lines() {
-        let folder = tempfile::tempdir().unwrap();
-        let (path, old) = (folder.path().join("log"), folder.path().join("old"));
-        let mut file = LogFile::open(&path).unwrap();
-        let levels = Levels { configured: Level::INFO, overrides: BTreeMap::new() };
-        let (filter, _) = reload::Layer::new(levels.targets());
-        let logs = Logs { filter: reload::Layer::handle(&filter), levels: Arc::new(Mutex::new(levels)), file: Some(file.clone()) };
-        file.write_all(b"one\n").unwrap();
-        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o604)).unwrap();
-        std::fs::rename(&path, &old).unwrap();
-        logs.reopen().unwrap();
-        file.write_all(b"two\n").unwrap();
-        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o604);
-        assert_eq!((std::fs::read_to_string(&old).unwrap(), std::fs::read_to_string(&path).unwrap()), ("one\n".into(), "two\n".into()));
-    }
 
     #[test]
     fn no_level_logs_database_statements() {
