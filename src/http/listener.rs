@@ -1,4 +1,4 @@
-//! A TCP listener: TLS or plain, HTTP/1.1 and HTTP/2, with limits for sizes, times and connections, and with graceful shutdown.
+//! A listener on TCP or a Unix socket: TLS or plain, HTTP/1.1 and HTTP/2, with limits for sizes, times and connections, and with graceful shutdown.
 
 use std::convert::Infallible;
 use std::io;
@@ -16,15 +16,17 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::server::graceful::GracefulShutdown;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
 use super::body_budget::{self, ReadBody};
 use super::client_certs;
 use super::connection_limit::{ConnectionLimit, Slot};
+use super::custom_headers::CustomHeaders;
 use super::forward;
 use super::forwarded_for::ForwardedFor;
+use super::metrics_access::{self, MetricsAccess};
 use super::namespace_header::{self, NAMESPACE_HEADER};
 use super::proxy_protocol::ProxyProtocol;
 use super::redaction::Redaction;
@@ -71,6 +73,10 @@ pub struct Limits {
     pub write_timeout: Duration,
     /// Whether `sys/metrics` is available without a token.
     pub unauthenticated_metrics: bool,
+    /// Whether metrics, other paths or both are served.
+    pub metrics_access: MetricsAccess,
+    /// Time limit for a request. Default: that of the API.
+    pub request_duration: Option<Duration>,
 }
 
 impl Default for Limits {
@@ -84,6 +90,8 @@ impl Default for Limits {
             idle_timeout: Duration::from_secs(300),
             write_timeout: Duration::from_secs(300),
             unauthenticated_metrics: false,
+            metrics_access: MetricsAccess::default(),
+            request_duration: None,
         }
     }
 }
@@ -96,17 +104,42 @@ pub struct ListenError {
     source: io::Error,
 }
 
+#[derive(Debug)]
+enum Socket {
+    Tcp(TcpListener, SocketAddr),
+    Unix(UnixListener),
+}
+
+enum Accepted {
+    Tcp(TcpStream, SocketAddr),
+    Unix(UnixStream),
+}
+
+impl Socket {
+    async fn accept(&self) -> io::Result<Accepted> {
+        match self {
+            Self::Tcp(socket, _) => {
+                let (stream, remote) = socket.accept().await?;
+                // IPv6 sockets report IPv4 addresses in another form than operators, policies and audit records use.
+                Ok(Accepted::Tcp(stream, SocketAddr::new(remote.ip().to_canonical(), remote.port())))
+            }
+            Self::Unix(socket) => Ok(Accepted::Unix(socket.accept().await?.0)),
+        }
+    }
+}
+
 /// A bound listener that isn't serving yet.
 #[derive(Debug)]
 pub struct BoundListener {
-    socket: TcpListener,
-    address: SocketAddr,
+    socket: Socket,
     tls: Option<Arc<TlsIdentity>>,
     limits: Limits,
     forwarded_for: Arc<ForwardedFor>,
     chroot_namespace: Arc<str>,
     redactions: Vec<Redaction>,
     proxy_protocol: Arc<ProxyProtocol>,
+    custom_headers: Arc<CustomHeaders>,
+    metrics_path: Option<Arc<str>>,
 }
 
 /// Binds one address of `host:port`, without falling back to others, which clients would not use.
@@ -127,16 +160,38 @@ impl BoundListener {
         let wrong = |source| ListenError { address: address.to_owned(), source };
         let socket = bind(address).await.map_err(wrong)?;
         let address = socket.local_addr().map_err(wrong)?;
-        Ok(Self {
+        Ok(Self::new(Socket::Tcp(socket, address), tls, limits))
+    }
+
+    /// Serves plain HTTP on a Unix socket. Its clients have no address, so they are outside of all CIDR blocks.
+    pub fn unix(socket: UnixListener, limits: Limits) -> Self {
+        Self::new(Socket::Unix(socket), None, limits)
+    }
+
+    fn new(socket: Socket, tls: Option<Arc<TlsIdentity>>, limits: Limits) -> Self {
+        Self {
             socket,
-            address,
             tls,
             limits,
             forwarded_for: Arc::default(),
             chroot_namespace: Arc::default(),
             redactions: Vec::new(),
             proxy_protocol: Arc::default(),
-        })
+            custom_headers: Arc::default(),
+            metrics_path: None,
+        }
+    }
+
+    /// Sets these headers in responses.
+    #[must_use]
+    pub fn with_custom_headers(self, headers: CustomHeaders) -> Self {
+        Self { custom_headers: Arc::new(headers), ..self }
+    }
+
+    /// Serves `sys/metrics` at this path too.
+    #[must_use]
+    pub fn with_metrics_path(self, path: Option<&str>) -> Self {
+        Self { metrics_path: path.map(Arc::from), ..self }
     }
 
     /// Uses the client addresses that load balancers report.
@@ -163,20 +218,20 @@ impl BoundListener {
         Self { redactions, ..self }
     }
 
-    /// The bound address.
-    pub fn address(&self) -> SocketAddr {
-        self.address
+    /// The bound address; `None` for a Unix socket.
+    pub fn address(&self) -> Option<SocketAddr> {
+        if let Socket::Tcp(_, address) = self.socket { Some(address) } else { None }
     }
 
     /// Serves until `stop`, then waits for running requests.
     pub async fn run(self, api: Api, stop: CancellationToken) {
         let silence = api.core.options().silence.clone();
-        let api = api.with_redactions(&self.redactions);
+        let api = api.with_redactions(&self.redactions).with_limits(&self.limits);
         let connection_limit = ConnectionLimit::new(self.limits.connections);
         let not_accepted = LogRateLimit::default();
         let graceful = GracefulShutdown::new();
         loop {
-            let (mut stream, remote) = tokio::select! {
+            let accepted = tokio::select! {
                 () = stop.cancelled() => break,
                 accepted = self.socket.accept() => match accepted {
                     Ok(accepted) => accepted,
@@ -196,8 +251,7 @@ impl BoundListener {
             };
             let Some(slot) = slot else { break };
             let slot = Arc::new(slot);
-            // IPv6 sockets report IPv4 addresses in another form than operators, policies and audit records use.
-            let remote = SocketAddr::new(remote.ip().to_canonical(), remote.port());
+            let remote = if let Accepted::Tcp(_, remote) = accepted { Some(remote) } else { None };
             let context = ConnectionContext {
                 api: Arc::new(api.clone()),
                 limits: self.limits,
@@ -205,20 +259,26 @@ impl BoundListener {
                 certificates: Arc::default(),
                 forwarded_for: self.forwarded_for.clone(),
                 chroot_namespace: self.chroot_namespace.clone(),
+                custom_headers: self.custom_headers.clone(),
+                metrics_path: self.metrics_path.clone(),
                 slot: slot.clone(),
             };
             let (tls, proxy_protocol) = (self.tls.clone(), self.proxy_protocol.clone());
             let watcher = graceful.watcher();
             let silence = silence.clone();
             tokio::spawn(async move {
-                let _ = stream.set_nodelay(true);
                 let served = async {
                     if silence.is_on() {
                         return silence.ended().await;
                     }
+                    let (mut stream, remote) = match accepted {
+                        Accepted::Tcp(stream, remote) => (stream, remote),
+                        Accepted::Unix(stream) => return serve(silence.wrap(stream), context, watcher).await,
+                    };
+                    let _ = stream.set_nodelay(true);
                     let client = tokio::time::timeout(HANDSHAKE_TIMEOUT, proxy_protocol.client(&mut stream, remote)).await;
                     let Ok(Some(remote)) = client else { return tracing::debug!(%remote, "the PROXY protocol has rejected a connection") };
-                    let context = ConnectionContext { remote, ..context };
+                    let context = ConnectionContext { remote: Some(remote), ..context };
                     match tls {
                         None => serve(silence.wrap(stream), context, watcher).await,
                         Some(tls) => {
@@ -231,7 +291,7 @@ impl BoundListener {
                 };
                 tokio::select! {
                     () = served => {}
-                    () = slot.member.evicted() => tracing::debug!(%remote, "closed an idle or slow connection for a new one"),
+                    () = slot.member.evicted() => tracing::debug!(?remote, "closed an idle or slow connection for a new one"),
                 }
             });
         }
@@ -302,10 +362,12 @@ struct ConnectionContext {
     /// One for each connection, so that cores don't contend for its reference count.
     api: Arc<Api>,
     limits: Limits,
-    remote: SocketAddr,
+    remote: Option<SocketAddr>,
     certificates: Arc<[Bytes]>,
     forwarded_for: Arc<ForwardedFor>,
     chroot_namespace: Arc<str>,
+    custom_headers: Arc<CustomHeaders>,
+    metrics_path: Option<Arc<str>>,
     slot: Arc<Slot>,
 }
 
@@ -341,6 +403,7 @@ async fn accept(context: &ConnectionContext, mut request: Request) -> Response {
     if let Some(namespace) = namespace {
         response.headers_mut().insert(NAMESPACE_HEADER, namespace);
     }
+    context.custom_headers.apply(response.status(), response.headers_mut());
     if is_head { without_body(response) } else { response }
 }
 
@@ -356,11 +419,15 @@ fn without_body(mut response: Response) -> Response {
 async fn receive(context: &ConnectionContext, request: Request) -> Result<(RawRequest, Option<OwnedSemaphorePermit>), HttpResponse> {
     let (head, body) = request.into_parts();
     let Limits { body_bytes, body_timeout, .. } = context.limits;
-    let (remote, certificates) = match context.forwarded_for.client(context.remote, &head.headers)? {
+    let forwarded = context.remote.map(|peer| context.forwarded_for.client(peer, &head.headers)).transpose()?.flatten();
+    let (remote, certificates) = match forwarded {
         None => (context.remote, context.certificates.clone()),
-        Some(client) => (client, context.forwarded_for.certificates(&head.headers)?),
+        Some(client) => (Some(client), context.forwarded_for.certificates(&head.headers)?),
     };
     let mut uri = head.uri.path_and_query().map_or_else(|| "/".to_owned(), |uri| uri.as_str().to_owned());
+    if let Some(path) = &context.metrics_path {
+        metrics_access::resolve_alias(&mut uri, path);
+    }
     let chroot = namespace_header::take_chroot(&mut uri, &context.chroot_namespace);
     let (ReadBody { bytes, room }, upload) = if forward::is_upload(head.method.as_str(), &uri) {
         (ReadBody { bytes: Bytes::new(), room: None }, Some(body_budget::parts(body, body_timeout)))
@@ -369,8 +436,8 @@ async fn receive(context: &ConnectionContext, request: Request) -> Result<(RawRe
     };
     let mut headers = head.headers.iter().map(|(name, value)| (name.as_str().to_owned(), value.as_bytes().to_vec())).collect();
     namespace_header::enter(&chroot, &mut headers);
-    let raw =
-        RawRequest { method: head.method.as_str().to_owned(), uri, headers, body: bytes, remote: remote.to_string(), certificates, upload };
+    let remote = remote.map(|remote| remote.to_string()).unwrap_or_default();
+    let raw = RawRequest { method: head.method.as_str().to_owned(), uri, headers, body: bytes, remote, certificates, upload };
     context.limits.shape.check(&raw)?;
     Ok((raw, room))
 }
@@ -420,7 +487,7 @@ mod tests {
     async fn serve(address: &str, limits: Limits) -> TestServer {
         let test = TestCore::new(&[]).await;
         let bound = BoundListener::bind(address, None, limits).await.unwrap();
-        let (address, stop) = (bound.address(), CancellationToken::new());
+        let (address, stop) = (bound.address().unwrap(), CancellationToken::new());
         tokio::spawn(bound.run(Api::new(test.core.clone(), Options::default()), stop.clone()));
         TestServer { test, address, stop: stop.drop_guard() }
     }
@@ -490,6 +557,15 @@ mod tests {
             let status = if path == "sys/tools/hash" { "HTTP/1.1 413" } else { "HTTP/1.1 403" };
             assert!(received.starts_with(status), "{path}: {received}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_listener_has_its_own_request_duration() {
+        let served = serve("127.0.0.1:0", Limits { request_duration: Some(Duration::from_millis(20)), ..Limits::default() }).await;
+        // The request waits for an election.
+        served.test.node.raft.lead(false);
+        let (status, body) = served.call(false, http::Request::builder(), "sys/mounts").await;
+        assert!(status == 500 && body.contains("took too long"), "{status} {body}");
     }
 
     #[tokio::test]

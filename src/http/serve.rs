@@ -16,7 +16,9 @@ use tokio::time::Instant;
 use super::body_budget::{BodyBudget, anonymous_too_large};
 use super::detach::DetachOnDrop;
 use super::forward::ForwardOutcome;
+use super::listener::Limits;
 use super::metrics::RequestMetrics;
+use super::metrics_access::MetricsAccess;
 use super::parse::{self, RequestHead};
 use super::redaction::{self, Redaction};
 use super::response::HttpResponse;
@@ -84,6 +86,7 @@ pub struct Api {
     pub(super) ui: Arc<Ui>,
     metrics: Arc<RequestMetrics>,
     redactions: Arc<[Redaction]>,
+    metrics_access: MetricsAccess,
     /// While a web page is rendered: the `chroot_namespace` of the browser's listener.
     pub(super) page_chroot: Option<Arc<str>>,
 }
@@ -105,12 +108,18 @@ impl Api {
             ui: Arc::default(),
             metrics: Arc::default(),
             redactions: Arc::default(),
+            metrics_access: MetricsAccess::default(),
             page_chroot: None,
         }
     }
 
     pub(super) fn with_redactions(self, redactions: &[Redaction]) -> Self {
         Self { redactions: redactions.into(), ..self }
+    }
+
+    pub(super) fn with_limits(self, limits: &Limits) -> Self {
+        let max_request_duration = limits.request_duration.unwrap_or(self.options.max_request_duration);
+        Self { options: Arc::new(Options { max_request_duration, ..*self.options }), metrics_access: limits.metrics_access, ..self }
     }
 
     /// The memory budget for bodies.
@@ -160,6 +169,9 @@ impl Api {
     }
 
     pub(super) async fn route(&self, raw: RawRequest, origin: RequestSource) -> RawResponse {
+        if let Some(response) = self.metrics_access.rejection(&raw) {
+            return response.into_raw();
+        }
         let raw = if raw.uri.starts_with("/v1/") {
             raw
         } else {

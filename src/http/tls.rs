@@ -69,6 +69,12 @@ impl TlsIdentity {
     /// # Errors
     /// See `TlsError`; the current certificate stays in use.
     pub fn reload(&self) -> Result<(), TlsError> {
+        // Opening a named pipe again would block.
+        let authorities = if let ClientCerts::Required(path) = &self.files.client_certs { Some(path) } else { None };
+        let mut paths = [&self.files.cert_file, &self.files.key_file].into_iter().chain(authorities);
+        if let Some(path) = paths.find(|path| path.exists() && !path.is_file()) {
+            return Err(TlsError(format!("{} is not a regular file, and can be read only once", path.display())));
+        }
         self.current.store(Arc::new(read(&self.files)?));
         Ok(())
     }
