@@ -77,6 +77,11 @@ impl Flag {
         self
     }
 
+    /// Reports whether the flag needs no value.
+    pub fn is_switch(&self) -> bool {
+        self.kind == Kind::Switch
+    }
+
     fn check(&self, value: &str) -> Result<(), String> {
         let is_valid = match self.kind {
             Kind::Switch => parse_bool(value).is_some(),
@@ -223,7 +228,7 @@ impl Parsed {
     }
 }
 
-fn undefined(name: &str) -> String {
+pub(crate) fn undefined(name: &str) -> String {
     format!("flag provided but not defined: -{name}")
 }
 

@@ -5,7 +5,7 @@
 use serde_json::Value;
 
 use super::failure::Failure;
-use super::route;
+use super::{route, socket};
 
 const DIAL_FAILED: &str = "dial tcp";
 
@@ -47,7 +47,7 @@ impl CallError {
     }
     /// Reports whether no connection was established, so that the call has not run.
     pub fn is_unsent(&self) -> bool {
-        matches!(self, Self::Unreachable(text) if text.contains(DIAL_FAILED))
+        matches!(self, Self::Unreachable(text) if text.contains(DIAL_FAILED) || text.contains(socket::DIAL_FAILED))
     }
     /// Returns the id of the job that continues the call.
     pub fn job_id(&self) -> Option<String> {
@@ -90,6 +90,7 @@ pub fn unreachable(method: &str, url: &str, error: &ureq::Error) -> CallError {
         ureq::Error::Io(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
             format!("{DIAL_FAILED} {host}: connect: connection refused")
         }
+        ureq::Error::Io(error) if error.to_string().starts_with(socket::DIAL_FAILED) => error.to_string(),
         ureq::Error::HostNotFound => {
             format!("{DIAL_FAILED}: lookup {}: no such host", host.rsplit_once(':').map_or(host.as_str(), |(name, _)| name))
         }

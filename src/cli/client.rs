@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 use std::io::Read;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -21,7 +21,7 @@ use super::failure::Failure;
 use super::resolver::CachingResolver;
 use super::route::{self, encode_path, encode_query};
 use super::sites::{Site, SiteRequest};
-use super::{tls, token_file};
+use super::{socket, tls, token_file};
 use coffer_types::Secret;
 use coffer_types::control_group::NEEDS_APPROVAL;
 use coffer_types::http_proxy::proxy_for;
@@ -358,10 +358,19 @@ impl Client {
         send: &mut dyn FnMut(&Agent, ureq::http::request::Builder) -> Result<ureq::http::Response<Body>, ureq::Error>,
         is_slow: bool,
     ) -> Result<ureq::http::Response<Body>, CallError> {
+        // A gateway needs the configured headers in probes and forwarded requests too.
+        let is_missing = |name: &str| {
+            !name.to_lowercase().starts_with("x-vault-") && !headers.iter().any(|(present, _)| present.eq_ignore_ascii_case(name))
+        };
+        let missing = Vec::from_iter(self.connection.headers.iter().filter(|(name, _)| is_missing(name)).cloned());
+        let headers = [headers, missing].concat();
         let mut target = url.to_owned();
         for hop in 0..2 {
+            if let Some(limit) = &self.connection.rate_limit {
+                std::thread::sleep(limit.reserve(Instant::now()));
+            }
             let agent = if hop == 0 && !is_slow { self.agent()? } else { self.build_agent(&target, is_slow)? };
-            let (url_for_tls, host) = self.with_server_name(&target);
+            let (url_for_tls, host) = self.with_server_name(&self.http_url(&target));
             let mut request = Request::builder().method(method).uri(&url_for_tls);
             if let Some(host) = host {
                 request = request.header("Host", host);
@@ -380,7 +389,8 @@ impl Client {
             let next = response.headers().get("location").and_then(|value| value.to_str().ok()).map(str::to_owned);
             match next {
                 Some(next) if is_redirect && hop == 0 && !self.connection.ignores_redirects => {
-                    let next = if next.starts_with('/') { format!("{}{next}", route::origin(&target)) } else { next };
+                    let origin = if self.socket_of(&target).is_some() { self.connection.address.clone() } else { route::origin(&target) };
+                    let next = if next.starts_with('/') { format!("{origin}{next}") } else { next };
                     if target.starts_with("https://") && next.starts_with("http://") {
                         return Err(CallError::Unreachable(format!("redirect would cause protocol downgrade: {next}")));
                     }
@@ -397,6 +407,17 @@ impl Client {
         let is_own = route::origin(target) == route::origin(&self.connection.address);
         let has_other = headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("authorization"));
         self.connection.credentials.as_ref().filter(|_| is_own && !has_other)
+    }
+
+    /// Returns the path of the socket if `url` is at this client's own one. A redirect never leads to another socket.
+    pub(crate) fn socket_of(&self, url: &str) -> Option<&str> {
+        let is_own = url.strip_prefix(&self.connection.address).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+        self.connection.address.strip_prefix(socket::SCHEME).filter(|_| is_own)
+    }
+
+    /// Replaces the address of a socket in `url` with a host.
+    pub(crate) fn http_url(&self, url: &str) -> String {
+        if self.socket_of(url).is_some() { url.replacen(&self.connection.address, socket::ORIGIN, 1) } else { url.to_owned() }
     }
 
     pub(crate) fn url(&self, call: &ApiCall) -> String {
@@ -453,7 +474,9 @@ impl Client {
     fn printed_call(&self, explain: OutputOnly, call: &ApiCall) -> String {
         match explain {
             OutputOnly::Curl => {
-                explain::curl(call, &self.url(call), &self.chosen_headers(call), self.connection.skip_verify, &self.program)
+                let (url, headers) = (self.url(call), self.chosen_headers(call));
+                let line = explain::curl(call, &self.http_url(&url), &headers, self.connection.skip_verify, &self.program);
+                line + &self.socket_of(&url).map(|path| format!(" --unix-socket {}", explain::quoted(path))).unwrap_or_default()
             }
             OutputOnly::Policy => explain::policy(call),
         }
@@ -476,11 +499,6 @@ impl Client {
     }
 
     fn build_agent(&self, url: &str, is_slow: bool) -> Result<Agent, CallError> {
-        let real: Uri = url.parse().map_err(|error| CallError::Local(Failure::local(format!("address {url:?}: {error}"))))?;
-        let named = self.connection.proxy.clone().or_else(|| proxy_for(&real, &|name| std::env::var(name).ok()));
-        // The error doesn't contain the URL, which may have a password.
-        let unusable = |name| CallError::Local(Failure::local(format!("{name} must be a URL such as http://10.0.0.1:3128")));
-        let proxy = named.map(|(name, proxy)| ureq::Proxy::new(&proxy).map_err(|_| unusable(name))).transpose()?;
         let config = Agent::config_builder()
             .http_status_as_error(false)
             // For the method LIST.
@@ -493,11 +511,19 @@ impl Client {
             .timeout_connect(Some(self.connection.timeout))
             .timeout_await_100(Some(AWAIT_100))
             .user_agent(concat!("coffer/", env!("CARGO_PKG_VERSION")))
-            .proxy(proxy);
-        let config = if self.connection.closes_idle { config.max_idle_connections(0) } else { config }.build();
+            .proxy(None);
+        let config = if self.connection.closes_idle { config.max_idle_connections(0) } else { config };
+        if let Some(path) = self.socket_of(url) {
+            return Ok(socket::agent(config.build(), path));
+        }
+        let real: Uri = url.parse().map_err(|error| CallError::Local(Failure::local(format!("address {url:?}: {error}"))))?;
+        let named = self.connection.proxy.clone().or_else(|| proxy_for(&real, &|name| std::env::var(name).ok()));
+        // The error doesn't contain the URL, which may have a password.
+        let unusable = |name| CallError::Local(Failure::local(format!("{name} must be a URL such as http://10.0.0.1:3128")));
+        let proxy = named.map(|(name, proxy)| ureq::Proxy::new(&proxy).map_err(|_| unusable(name))).transpose()?;
         let tls = tls::settings(&self.connection, url).map_err(CallError::Local)?;
         let pinned = self.connection.server_name.as_ref().map(|_| real);
-        Ok(coffer_tls::agent(config, tls, CachingResolver::new(pinned)))
+        Ok(coffer_tls::agent(config.proxy(proxy).build(), tls, CachingResolver::new(pinned)))
     }
 
     /// Returns the URL with the expected server name, and the real host for the `Host` header.
@@ -593,6 +619,17 @@ mod tests {
         assert!(requests[0].starts_with("PUT /v1/secret/x "), "{}", requests[0]);
         assert!(requests[1].starts_with("PUT /v1/other ") && requests[1].ends_with(r#"{"a":"b"}"#), "{}", requests[1]);
         assert!(requests[1].to_lowercase().contains("x-vault-token: hvs.t"), "{}", requests[1]);
+    }
+
+    #[test]
+    fn calls_and_probes_have_the_configured_headers_once() {
+        let (address, serving) = server(vec![http_response("204 No Content", ""); 2]);
+        let client = client(&address).with_header("gate", "c".to_owned());
+        client.send(&ApiCall::get("x")).unwrap();
+        client.probe("sys/health", Duration::from_secs(10)).unwrap();
+        for request in serving.join().unwrap() {
+            assert_eq!(request.matches("gate: c").count(), 1, "{request}");
+        }
     }
 
     #[test]

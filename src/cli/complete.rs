@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn flags_keep_the_number_of_dashes() {
-        check("coffer server -dev-t", &["-dev-tls", "-dev-tls-cert-dir"]);
+        check("coffer server -dev-t", &["-dev-tls", "-dev-tls-cert-dir", "-dev-tls-san"]);
         check("coffer kv get secret/app --fie", &["--field"]);
         check("coffer kv get -format=js", &[]);
     }

@@ -2,6 +2,7 @@
 //!
 //! Not here: flags of single commands, the stored token (`token_file`).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,8 +11,10 @@ use ureq::http::uri::Authority;
 
 use super::args::{Flag, Parsed};
 use super::failure::Failure;
+use super::rate_limit::RateLimit;
 use super::set_folder::SetFolder;
 use super::sites::{SITES_MAX, Site, Sites};
+use super::socket;
 use coffer_types::control_group::REASON_HEADER;
 use coffer_types::{Secret, Ttl, parse_bool, split_credentials, text, without_credentials};
 
@@ -22,7 +25,7 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
 pub const HTTP_FLAGS: &[Flag] = &[
     Flag::text(
         "address",
-        "Address of the server, or of several sites with commas between them. VAULT_ADDR; default: the nodes in COFFER_SET, or https://127.0.0.1:8200.",
+        "URL of the server or unix://PATH, or those of several sites with commas between them. VAULT_ADDR; default: the nodes in COFFER_SET, or https://127.0.0.1:8200.",
     ),
     Flag::text("agent-address", "Address of an agent. Has priority over -address. VAULT_AGENT_ADDR."),
     Flag::text("ca-cert", "PEM file with the certificates to trust. VAULT_CACERT."),
@@ -33,7 +36,7 @@ pub const HTTP_FLAGS: &[Flag] = &[
     Flag::text("tls-server-name", "Name to expect in the server's certificate. VAULT_TLS_SERVER_NAME."),
     Flag::text("namespace", "Namespace to work in. VAULT_NAMESPACE.").or("ns"),
     Flag::time("wrap-ttl", "Wrap the response in a single-use token with this lifetime. VAULT_WRAP_TTL."),
-    Flag::pairs("header", "Additional request header as name=value. Repeatable."),
+    Flag::pairs("header", "Additional request header as name=value. Repeatable. VAULT_HEADERS, as a JSON object."),
     Flag::list("mfa", "Credential for multi-factor authentication. Repeatable. VAULT_MFA."),
     Flag::switch("policy-override", "Override soft-mandatory policies."),
     Flag::switch("disable-redirects", "Do not follow a redirect. VAULT_DISABLE_REDIRECTS."),
@@ -77,7 +80,8 @@ pub(crate) fn server_url(setting: &str, value: &str) -> Result<ServerAddress, Fa
         Failure::local(format!("{setting} must be a URL such as https://127.0.0.1:8200, but is {value:?}{why}"))
     };
     if value.starts_with("unix:") {
-        return Err(Failure::local(format!("socket addresses are not supported: {value}")));
+        let has_path = value.strip_prefix(socket::SCHEME).is_some_and(|path| !path.is_empty());
+        return if has_path { Ok((value.to_owned(), None)) } else { Err(invalid(": use unix://PATH for a socket".to_owned())) };
     }
     let (url, credentials) = split_credentials(value);
     let url = if url.contains("://") { url } else { format!("https://{url}") };
@@ -105,7 +109,7 @@ pub(crate) fn server_url(setting: &str, value: &str) -> Result<ServerAddress, Fa
 fn site_urls(setting: &str, value: &str) -> Result<Vec<Arc<Site>>, Failure> {
     let mut urls: Vec<String> = Vec::new();
     for part in value.split(',') {
-        let has_scheme = ["http://", "https://"].iter().any(|scheme| part.trim_start().starts_with(scheme));
+        let has_scheme = ["http://", "https://", socket::SCHEME].iter().any(|scheme| part.trim_start().starts_with(scheme));
         match urls.last_mut() {
             Some(last) if !has_scheme => *last = format!("{last},{part}"),
             _ => urls.push(part.to_owned()),
@@ -115,6 +119,12 @@ fn site_urls(setting: &str, value: &str) -> Result<Vec<Arc<Site>>, Failure> {
         return Err(Failure::local(format!("{setting} has {} addresses, the limit is {SITES_MAX}", urls.len())));
     }
     urls.iter().map(|url| server_url(setting, url.trim()).map(|(address, credentials)| Site::new(address, credentials))).collect()
+}
+
+/// Parses `VAULT_HEADERS`. The error omits the text, which may contain credentials.
+fn headers_in(text: &str) -> Result<Vec<(String, String)>, Failure> {
+    let headers = serde_json::from_str::<BTreeMap<String, String>>(text);
+    headers.map(Vec::from_iter).map_err(|_| Failure::local(r#"VAULT_HEADERS must be a JSON object of strings, such as {"name": "value"}"#))
 }
 
 /// Output format.
@@ -177,6 +187,8 @@ pub struct Connection {
     pub timeout: Duration,
     /// Number of retries after a server error.
     pub retries: u32,
+    /// Limit for the requests of all clients with these settings.
+    pub rate_limit: Option<Arc<RateLimit>>,
     /// Whether redirects are not followed.
     pub ignores_redirects: bool,
     /// Whether each request opens a new connection.
@@ -255,6 +267,7 @@ impl Connection {
             proxy: None,
             timeout: TIMEOUT_DEFAULT,
             retries: 0,
+            rate_limit: None,
             ignores_redirects: true,
             closes_idle: true,
             namespace: None,
@@ -290,17 +303,20 @@ impl Connection {
             Some(text) => text.parse().map_err(|_| Failure::local(format!("VAULT_MAX_RETRIES must be a whole number, but is {text:?}")))?,
             None => 0,
         };
+        let rate_limit = environment("RATE_LIMIT").map(|text| {
+            RateLimit::parse(&text).ok_or_else(|| Failure::local(format!("VAULT_RATE_LIMIT must be RATE or RATE:BURST, but is {text:?}")))
+        });
         let wrap_ttl = parsed.time("wrap-ttl").map(|ttl| format!("{}s", ttl.0)).or_else(|| environment("WRAP_TTL"));
         if let Some(Err(error)) = wrap_ttl.as_deref().map(Ttl::parse) {
             return Err(Failure::local(format!("VAULT_WRAP_TTL: {error}")));
         }
-        let mut headers: Vec<(String, String)> = Vec::new();
-        for (name, value) in parsed.pairs("header") {
+        let mut headers = environment("HEADERS").map(|text| headers_in(&text)).transpose()?.unwrap_or_default();
+        headers.extend(parsed.pairs("header").into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())));
+        for (name, _) in &headers {
             if name.to_lowercase().starts_with("x-vault-") && !name.eq_ignore_ascii_case(REASON_HEADER) {
                 let text = format!("failed to setup Headers[{name}]: Header starting by 'X-Vault-' are for internal usage only");
                 return Err(Failure::local(text));
             }
-            headers.push((name.to_owned(), value.to_owned()));
         }
         let mfa = if parsed.has("mfa") { parsed.list("mfa").to_vec() } else { environment("MFA").into_iter().collect() };
         headers.extend(mfa.iter().flat_map(|list| list.split(',')).map(|credential| ("X-Vault-MFA".to_owned(), credential.to_owned())));
@@ -325,6 +341,7 @@ impl Connection {
                 .find_map(|(setting, name)| Some((setting, environment(name)?))),
             timeout,
             retries,
+            rate_limit: rate_limit.transpose()?.map(Arc::new),
             ignores_redirects: on("disable-redirects", "DISABLE_REDIRECTS")?,
             closes_idle: false,
             namespace: either("namespace", "NAMESPACE", &file.namespace)
@@ -362,6 +379,7 @@ mod tests {
         for (input, expected) in [
             ("https://h:8200/", "https://h:8200"),
             ("h:8200", "https://h:8200"),
+            ("unix:///run/v1/agent.sock", "unix:///run/v1/agent.sock"),
             ("http://[::1]:8200", "http://[::1]:8200"),
             ("https://lb/vault/", "https://lb/vault"),
             ("https://lb/v10", "https://lb/v10"),
@@ -375,6 +393,7 @@ mod tests {
             ("https://lb/vault/ui/vault/secrets", ": use https://lb/vault"),
             ("\"http://h:8200\"", "VAULT_ADDR must be a URL"),
             ("https://", "VAULT_ADDR must be a URL"),
+            ("unix:/run/agent.sock", "use unix://PATH"),
             ("ftp://h", "VAULT_ADDR must be a URL"),
             ("https://ann:sec/ret@h", "but is \"https://h\""),
         ] {

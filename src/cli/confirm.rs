@@ -1,9 +1,9 @@
-//! Confirmation before a call that wipes the cluster. Lists the data that would be lost.
+//! Confirmation before a call that wipes the cluster, with the data that would be lost, and choices that have no safe default.
 //!
 //! Without a terminal, or with `-force`, there is no prompt. The list comes from calls that every server supports. A server that does not
 //! support `dry_run` ignores it and wipes the cluster, so a dry run needs confirmation unless the server's help contains the field.
 
-use std::io::{BufRead, Write};
+use std::io::{BufRead, IsTerminal, Write};
 
 use serde_json::{Map, Value};
 
@@ -44,6 +44,28 @@ pub fn ask() -> bool {
     eprint!("Type yes to continue: ");
     let _ = std::io::stderr().flush();
     is_yes(&mut std::io::stdin().lock())
+}
+
+/// Returns the value of a switch that has no safe default. If it is missing, a terminal prompts for it. Scripts get a warning and `false`.
+///
+/// # Errors
+/// If the response is neither `yes` nor `no`.
+pub fn switch(run: &Invocation, flag: &str, risk: &str) -> Result<bool, Failure> {
+    if run.parsed.has(flag) {
+        return Ok(run.is(flag));
+    }
+    if !run.may_ask() || !prompt::is_terminal() || !std::io::stderr().is_terminal() {
+        run.warn(&format!("WARNING! {risk} -{flag}=false omits this warning."));
+        return Ok(false);
+    }
+    run.warn(risk);
+    eprint!("Use -{flag}? Type yes or no: ");
+    let mut line = String::new();
+    match std::io::stdin().read_line(&mut line).map(|_| line.trim()) {
+        Ok("yes") => Ok(true),
+        Ok("no") => Ok(false),
+        _ => Err(Failure::local("Nothing was changed.")),
+    }
 }
 
 fn is_dry_run(call: &ApiCall) -> bool {

@@ -2,6 +2,7 @@
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream, ToSocketAddrs};
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use url::Url;
 
 use crate::call::ApiCall;
 use crate::client::Client;
+use crate::socket;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Silence after which the client sends a ping, and the timeout of the response. Pings also keep load balancers from closing the connection.
@@ -105,9 +107,17 @@ impl EventStream {
 }
 
 fn connect(client: &Client, call: &ApiCall, url: &str) -> Result<(EventStream, CloseGuard), SubscribeError> {
+    let socket = client.socket_of(url);
+    let url = &client.http_url(url);
     let parsed = Url::parse(url).map_err(broken)?;
     let host = parsed.host_str().ok_or_else(|| broken("the address has no host"))?.trim_matches(['[', ']']);
-    let tcp = open_socket(host, parsed.port_or_known_default().unwrap_or(443)).map_err(broken)?;
+    let connected = match socket {
+        // Reads, writes, timeouts and the shutdown are the same calls for both kinds of socket.
+        Some(path) => socket::connect(path).map(|stream| OwnedFd::from(stream).into()),
+        None => open_socket(host, parsed.port_or_known_default().unwrap_or(443)),
+    };
+    let tcp = connected.map_err(broken)?;
+    tcp.set_read_timeout(Some(SILENCE_MAX)).and_then(|()| tcp.set_write_timeout(Some(SILENCE_MAX))).map_err(broken)?;
     let guard = CloseGuard(tcp.try_clone().map_err(broken)?);
     let stream: Box<dyn Stream> = match client.tls(url).map_err(|failure| broken(failure.text))? {
         None => Box::new(tcp),
@@ -137,10 +147,7 @@ fn open_socket(host: &str, port: u16) -> std::io::Result<TcpStream> {
     for address in (host, port).to_socket_addrs()? {
         connected = connected.or_else(|_: std::io::Error| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT));
     }
-    let socket = connected?;
-    socket.set_read_timeout(Some(SILENCE_MAX))?;
-    socket.set_write_timeout(Some(SILENCE_MAX))?;
-    Ok(socket)
+    connected
 }
 
 fn refusal(response: &Response<Option<Vec<u8>>>) -> SubscribeError {

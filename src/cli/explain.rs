@@ -37,7 +37,7 @@ pub fn curl(call: &ApiCall, url: &str, headers: &[(String, String)], skips_verif
 }
 
 /// Quotes a word for a shell: in double quotes, unless the shell would interpret the contents.
-fn quoted(text: &str) -> String {
+pub fn quoted(text: &str) -> String {
     if text.contains(['"', '$', '`', '\\', '!']) { single_quoted(text) } else { format!("\"{text}\"") }
 }
 

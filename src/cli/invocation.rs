@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 use std::io::{IsTerminal, Write};
+use std::path::Path;
 use std::sync::Arc;
 
 use serde_json::{Map, Value};
@@ -19,7 +20,7 @@ use super::failure::{Failure, Outcome};
 use super::output::value::go_text;
 use super::output::{json, screen, secret, table, yaml};
 use super::{LocalTools, time_flags};
-use super::{input, route};
+use super::{input, named_file, route};
 use coffer_types::point_in_time::AT_HEADER;
 
 /// Maximum line length of wrapped text.
@@ -39,6 +40,8 @@ pub struct Invocation {
     pub local: LocalTools,
     /// Whether the command created a client.
     has_client: bool,
+    /// Whether a file of the command goes to standard output.
+    is_stdout_reserved: bool,
     notices: Arc<Notices>,
 }
 
@@ -52,7 +55,16 @@ impl Invocation {
         if format == Format::Raw && command.name != "read" {
             return Err(Failure::local("This command does not support the -format=raw option."));
         }
-        Ok(Self { program: program.to_owned(), command, parsed, format, local, has_client: false, notices: Arc::default() })
+        Ok(Self {
+            program: program.to_owned(),
+            command,
+            parsed,
+            format,
+            local,
+            has_client: false,
+            is_stdout_reserved: false,
+            notices: Arc::default(),
+        })
     }
 
     /// Checks the number of arguments.
@@ -178,8 +190,15 @@ impl Invocation {
     pub fn is_structured(&self) -> bool {
         matches!(self.format, Format::Json | Format::Yaml)
     }
+    /// Announces that the command writes to `path`. If that is standard output, [`Self::print`] uses standard error instead.
+    pub fn reserve_output(&mut self, path: &Path) {
+        self.is_stdout_reserved = named_file::is_stdout(path);
+    }
     /// Prints to standard output.
     pub fn print(&self, text: &str) {
+        if self.is_stdout_reserved {
+            return self.warn(text);
+        }
         // The reader may have closed the pipe (`| head`).
         let _ = writeln!(std::io::stdout(), "{}", screen::out(text));
     }

@@ -28,9 +28,11 @@ mod invitation;
 mod invocation;
 mod manual;
 mod migrate;
+mod named_file;
 mod output;
 mod progress;
 mod prompt;
+mod rate_limit;
 mod recover;
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod reference;
@@ -38,11 +40,13 @@ mod resolver;
 mod route;
 mod set_folder;
 mod sites;
+mod socket;
 mod start_files;
 mod survey;
 mod time_flags;
 mod tls;
 mod token_file;
+mod unsupported;
 mod verify;
 
 use std::io::Write;
@@ -62,6 +66,7 @@ use failure::Outcome;
 use invocation::Invocation;
 pub use invocation::members_of;
 pub use migrate::TranslateBackup;
+pub use named_file::{InputFile, regular_file_at};
 use output::screen;
 pub use output::{json, value::go_text, yaml};
 pub use recover::{Recover, Recovery};
@@ -122,10 +127,11 @@ fn dispatch(program: &str, words: &[String], local: LocalTools) -> Outcome {
         _ => {}
     }
     let (early, words) = words.split_at(args::leading(&[HTTP_FLAGS, FORMAT_FLAGS, FIELD_FLAGS], words));
+    unsupported::check_command(words)?;
     if let Some((command, count)) = command::find(words) {
         let rest = [early, words.get(count..).unwrap_or_default()].concat();
         let read = if command.prints == command::OutputKind::Program { Parsed::read_before } else { Parsed::read };
-        let mut parsed = read(&command.all_flags(), &rest).map_err(Failure::local)?;
+        let mut parsed = read(&command.all_flags(), &rest).map_err(|error| unsupported::explain(command.name, error))?;
         if parsed.help {
             return Err(Failure::output(help::command(program, command)));
         }
@@ -148,6 +154,9 @@ fn dispatch(program: &str, words: &[String], local: LocalTools) -> Outcome {
 
 fn run_command(program: &str, command: &'static command::Command, parsed: Parsed, local: LocalTools) -> Outcome {
     let mut invocation = Invocation::new(program, command, parsed, local)?;
+    if config::is_set("SRV_LOOKUP")? {
+        invocation.warn("WARNING! VAULT_SRV_LOOKUP has no effect: put the host and the port into VAULT_ADDR");
+    }
     let outcome = (command.run)(&mut invocation);
     invocation.show_retention();
     let code = invocation.show_deferred().unwrap_or(outcome)?;

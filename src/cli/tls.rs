@@ -11,6 +11,7 @@ use rustls_pki_types::CertificateDer;
 
 use super::config::Connection;
 use super::failure::Failure;
+use super::named_file;
 use coffer_tls::{self as tls, ClientIdentity, TrustedServers};
 use coffer_types::pem;
 
@@ -24,10 +25,7 @@ pub fn settings(connection: &Connection, url: &str) -> Result<Option<ClientConfi
     }
     let servers = if connection.skip_verify { TrustedServers::Any } else { TrustedServers::Certificates(authorities(connection)?) };
     let identity = match &connection.client_cert {
-        Some((cert, key)) => Some(ClientIdentity {
-            chain: tls::certificates(Path::new(cert)).map_err(failure)?,
-            key: tls::private_key(Path::new(key)).map_err(failure)?,
-        }),
+        Some((cert, key)) => Some(ClientIdentity { chain: read_pem(cert, pem::certificates)?, key: read_pem(key, pem::private_key)? }),
         None => None,
     };
     tls::client_config(servers, identity, rustls::DEFAULT_VERSIONS).map(Some).map_err(failure)
@@ -39,13 +37,18 @@ pub fn authorities(connection: &Connection) -> Result<Vec<CertificateDer<'static
         return pem::certificates(text.as_bytes()).map_err(|error| Failure::local(format!("VAULT_CACERT_BYTES: {error}")));
     }
     if let Some(file) = &connection.ca_cert {
-        return tls::certificates(Path::new(file)).map_err(failure);
+        return read_pem(file, pem::certificates);
     }
     if let Some(folder) = &connection.ca_path {
         return in_folder(Path::new(folder));
     }
     let missing = || Failure::local("no trusted certificate authorities found on this system: set VAULT_CACERT".to_owned());
     tls::system_authorities().map_err(failure)?.ok_or_else(missing)
+}
+
+fn read_pem<T>(file: &str, parse: fn(&[u8]) -> Result<T, pem::PemError>) -> Result<T, Failure> {
+    let unreadable = |error: &dyn Display| Failure::local(format!("cannot read {file}: {error}"));
+    parse(named_file::read(Path::new(file)).map_err(|error| unreadable(&error))?.expose()).map_err(|error| unreadable(&error))
 }
 
 fn in_folder(folder: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {

@@ -19,6 +19,7 @@ use crate::client::Client;
 use crate::command::{Command, OutputKind};
 use crate::failure::{Failure, Outcome};
 use crate::invocation::Invocation;
+use crate::named_file;
 
 pub const COMMANDS: &[Command] = &[Command {
     name: "debug",
@@ -75,13 +76,15 @@ fn debug(run: &mut Invocation) -> Outcome {
     let is_archive = !run.parsed.has("compress") || run.is("compress");
     let name = format!("vault-debug-{}", started.strftime("%Y-%m-%dT%H-%M-%SZ"));
     let output = run.text("output").map_or_else(|| PathBuf::from(&name), PathBuf::from);
-    let folder = folder_of(&output);
-    let archive = PathBuf::from(format!("{}.tar.gz", folder.display()));
+    run.reserve_output(&output);
+    let is_streamed = is_archive && (named_file::is_stream(&output) || named_file::is_stdout(&output));
+    let folder = if is_streamed { std::env::temp_dir().join(&name) } else { folder_of(&output) };
+    let archive = if is_streamed { output } else { PathBuf::from(format!("{}.tar.gz", folder.display())) };
     let client = run.client()?;
     // Fails before anything is created, and not after two minutes.
     client.envelope(&ApiCall::get("sys/seal-status")).map_err(|error| error.during("Error during validation"))?;
     let written = |error: io::Error| Failure::local(format!("{}: {error}", folder.display()));
-    if is_archive && archive.exists() {
+    if is_archive && !is_streamed && archive.exists() {
         return Err(Failure::local(format!("{} already exists", archive.display())));
     }
     fs::DirBuilder::new().mode(0o700).create(&folder).map_err(written)?;
@@ -135,7 +138,8 @@ fn debug(run: &mut Invocation) -> Outcome {
         ));
     }
     if is_archive {
-        pack(&folder, &archive).map_err(|error| Failure::local(format!("{}: {error}", archive.display())))?;
+        named_file::write(&archive, |file| pack(&folder, file))
+            .map_err(|error| Failure::local(format!("{}: {error}", archive.display())))?;
         fs::remove_dir_all(&folder).map_err(written)?;
     }
     run.print(&format!("Success! Bundle written to: {}", if is_archive { &archive } else { &folder }.display()));
@@ -177,10 +181,10 @@ fn write_json(path: &Path, value: &Value) -> io::Result<()> {
     fs::write(path, format!("{value:#}\n"))
 }
 
-/// Packs the files of `folder` into the new file `archive`.
-fn pack(folder: &Path, archive: &Path) -> io::Result<()> {
+/// Packs the files of `folder` into `archive`.
+fn pack(folder: &Path, archive: &mut File) -> io::Result<()> {
     let name = folder.file_name().unwrap_or_default().to_string_lossy();
-    let mut packed = GzEncoder::new(File::create_new(archive)?, Compression::default());
+    let mut packed = GzEncoder::new(archive, Compression::default());
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         let mut member = Vec::new();
@@ -190,7 +194,7 @@ fn pack(folder: &Path, archive: &Path) -> io::Result<()> {
     let mut end = Vec::new();
     coffer_snapshot::end_archive(&mut end);
     packed.write_all(&end)?;
-    packed.finish()?.sync_all()
+    packed.try_finish()
 }
 
 #[cfg(test)]

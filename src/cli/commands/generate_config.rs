@@ -70,8 +70,9 @@ fn generate(run: &mut Invocation) -> Outcome {
     }
     let token_file = token_file::path()?;
     let text = configuration(client.address(), &token_file.to_string_lossy(), &variables, run.text("exec").unwrap_or_default());
-    let file = run.parsed.args.first().map_or("agent.hcl", String::as_str);
-    fs::write(file, text).map_err(|error| Failure::local(format!("cannot write {file}: {error}")))?;
+    let file = run.parsed.args.first().map_or("agent.hcl", String::as_str).to_owned();
+    run.reserve_output(file.as_ref());
+    fs::write(&file, text).map_err(|error| Failure::local(format!("cannot write {file}: {error}")))?;
     run.print_message(&format!("Success! Wrote the configuration to: {file}"));
     run.warn("The agent logs in with your own token through the method token_file. Use another method in production");
     Ok(0)

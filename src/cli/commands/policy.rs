@@ -7,6 +7,7 @@ use crate::command::{Command, OutputKind};
 use crate::failure::{Failure, Outcome};
 use crate::input::{read_file, read_text};
 use crate::invocation::{Invocation, keys_of, members_of};
+use crate::named_file;
 use crate::output::screen;
 use crate::time_flags::AT;
 use coffer_types::{hcl, text};
@@ -125,6 +126,11 @@ fn fmt(run: &mut Invocation) -> Outcome {
     let text = text::normalize_newlines(&source);
     hcl::read(&text).map_err(|error| Failure::local(format!("failed to parse policy: {error}")))?;
     let formatted = tidy(&text);
+    // The input is no place for the result: it may be the reading end of a pipe.
+    if named_file::regular_file_at(path.as_ref()).is_ok_and(|file| file.is_none()) {
+        run.print(formatted.trim_end());
+        return Ok(0);
+    }
     std::fs::write(&path, formatted).map_err(|error| Failure::local(format!("Error writing result: {error}")))?;
     run.print_message(&format!("Success! Formatted policy: {path}"));
     Ok(0)

@@ -1,6 +1,5 @@
 //! `recover` and `operator raft snapshot load`: restores single secrets or folders from a snapshot.
 
-use std::fs::File;
 use std::io::Read;
 
 use serde_json::{Map, Value};
@@ -12,6 +11,7 @@ use crate::client::Client;
 use crate::command::{Command, OutputKind};
 use crate::failure::{Failure, Outcome};
 use crate::invocation::{Invocation, keys_of};
+use crate::named_file::InputFile;
 use crate::route::clean_path;
 
 const LOADED: &str = "sys/storage/raft/snapshot-load";
@@ -60,8 +60,8 @@ pub const COMMANDS: &[Command] = &[
 fn load(run: &mut Invocation) -> Outcome {
     run.expect_args(1, 1)?;
     let path = run.arg(0).trim().to_owned();
-    File::open(&path).map_err(|error| Failure::remote(format!("Error opening snapshot file {path:?}: {error}")))?;
-    let source = || File::open(&path).map(|file| Box::new(file) as Box<dyn Read>);
+    let file = InputFile::open(path.as_ref()).map_err(|error| Failure::remote(format!("Error opening snapshot file {path:?}: {error}")))?;
+    let source = || file.reader().map(|file| Box::new(file) as Box<dyn Read>);
     let response = run.client()?.upload(LOADED, &source).map_err(|error| error.during("Error loading the snapshot"))?;
     run.show_secret(&response.json().unwrap_or_default())
 }

@@ -10,7 +10,10 @@ pub const FLAGS: &[Flag] = &[
     Flag::list("config", "File (.hcl, .json) or folder of files; repeatable."),
     Flag::text("log-level", "trace, debug, info, warn or error. VAULT_LOG_LEVEL."),
     Flag::text("log-format", "standard or json. VAULT_LOG_FORMAT."),
-    Flag::text("log-file", "File to log to, in addition to standard error."),
+    Flag::text("log-file", "File or folder to log to, in addition to standard error."),
+    Flag::number("log-rotate-bytes", "Size at which the log file is rotated."),
+    Flag::time("log-rotate-duration", "Time after which the log file is rotated."),
+    Flag::number("log-rotate-max-files", "Number of rotated log files to keep. Default: all."),
     Flag::switch("dev", "Dev mode: an initialized and unsealed server that stores nothing on disk, with a key-value engine at secret/."),
     Flag::text("dev-root-token-id", "The root token of dev mode. VAULT_DEV_ROOT_TOKEN_ID."),
     Flag::text("dev-listen-address", "Address of the dev server. Default: 127.0.0.1:8200. VAULT_DEV_LISTEN_ADDRESS."),
@@ -20,6 +23,7 @@ pub const FLAGS: &[Flag] = &[
     Flag::text("dev-plugin-dir", "Plugin directory of the dev server, whose files are registered at the start."),
     Flag::switch("dev-tls", "Enable TLS, with a certificate of a new certificate authority."),
     Flag::text("dev-tls-cert-dir", "Folder for the certificates of -dev-tls."),
+    Flag::list("dev-tls-san", "Further name or IP address in the certificate of -dev-tls. Repeatable."),
 ];
 
 pub const COMMANDS: &[Command] = &[Command {

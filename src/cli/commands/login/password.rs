@@ -4,6 +4,7 @@ use serde_json::{Map, Value};
 
 use super::Attempt;
 use crate::call::ApiCall;
+use crate::config::environment;
 use crate::failure::Failure;
 use crate::{prompt, route};
 
@@ -13,8 +14,11 @@ pub(super) fn log_in(attempt: &Attempt<'_>) -> Result<Map<String, Value>, Failur
     let user = data.remove("username").and_then(|value| value.as_str().map(str::to_owned)).or_else(fallback);
     let user = user.ok_or_else(|| Failure::local("Error authenticating: 'username' must be specified"))?;
     if !data.contains_key("password") {
-        let password = prompt::secret("Password (will be hidden): ", attempt.run.may_ask())?;
-        data.insert("password".into(), password.expose().clone().into());
+        let password = match environment("LDAP_PASSWORD").filter(|_| attempt.method == "ldap") {
+            Some(password) => password,
+            None => prompt::secret("Password (will be hidden): ", attempt.run.may_ask())?.expose().clone(),
+        };
+        data.insert("password".into(), password.into());
     }
     let mount = data.remove("mount").and_then(|value| value.as_str().map(route::clean_path)).unwrap_or_else(|| attempt.mount.clone());
     attempt.authenticate(&ApiCall::put(format!("auth/{mount}/login/{user}"), Value::Object(data)))

@@ -29,7 +29,7 @@ use crate::config::{Connection, environment};
 use crate::failure::{Failure, Outcome};
 use crate::invocation::Invocation;
 use crate::progress::with_line;
-use crate::prompt;
+use crate::{confirm, prompt};
 use coffer_types::Secret;
 use report::{Mode, Report};
 use scope::{Options, Pass, Scope};
@@ -57,7 +57,7 @@ pub const COMMANDS: &[Command] = &[Command {
         Flag::switch(
             "revoke",
             "Revoke the tokens and secret IDs that only the target has. Use it to return to the server that you moved in from, before \
-             clients log in there.",
+             clients log in there. If there are any, a terminal asks for it.",
         ),
         Flag::switch(
             "undelete",
@@ -69,6 +69,9 @@ pub const COMMANDS: &[Command] = &[Command {
     run: copy,
 }];
 
+const WITHOUT_REVOKE: &str = "The target has tokens or secret IDs that the cluster lacks. Without -revoke, they stay valid, even if the \
+                              cluster has revoked them. Use -revoke if you moved in from the target, and it has no clients now.";
+
 fn copy(run: &mut Invocation) -> Outcome {
     run.expect_args(0, 0)?;
     let mode = match (run.is("dry-run"), run.is("verify")) {
@@ -77,7 +80,7 @@ fn copy(run: &mut Invocation) -> Outcome {
         _ => Mode::Plan,
     };
     let (source, target) = connect(run)?;
-    let options = Options {
+    let mut options = Options {
         accepted: run.parsed.list("accept").to_vec(),
         skipped: run.parsed.list("skip").to_vec(),
         may_undelete: run.is("undelete"),
@@ -88,6 +91,12 @@ fn copy(run: &mut Invocation) -> Outcome {
     }
     let mut report = run_pass(mode, &options, &source, &target)?;
     if mode == Mode::Plan && !run.is("dry-run") {
+        // A broad `-accept` covers these credentials too.
+        if report.exit_code() == 0 && report.leaves_credentials && confirm::switch(run, "revoke", WITHOUT_REVOKE)? {
+            options.may_revoke = true;
+            check_revocation(&source, &target)?;
+            report = run_pass(mode, &options, &source, &target)?;
+        }
         if report.exit_code() == 0 {
             interrupt::handle_signals().map_err(|error| Failure::local(format!("handle signals: {error}")))?;
             let interrupted =

@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::fs::File;
 
 use serde_json::{Value, json};
 
@@ -10,6 +9,7 @@ use crate::args::Flag;
 use crate::command::{Command, OutputKind};
 use crate::failure::{Failure, Outcome};
 use crate::invocation::Invocation;
+use crate::named_file::InputFile;
 use coffer_snapshot::{SnapshotError, SnapshotMetadata, read};
 
 pub const COMMANDS: &[Command] = &[Command {
@@ -75,7 +75,7 @@ fn inspect(run: &mut Invocation) -> Outcome {
     let depth = run.parsed.number("depth").map_or(Ok(DEPTH), usize::try_from);
     let depth = depth.map_err(|_| Failure::local("-depth must not be negative"))?;
     let filter = run.text("filter").unwrap_or_default();
-    let file = File::open(path).map_err(|error| failed(&error))?;
+    let file = InputFile::open(path.as_ref()).and_then(|file| file.reader()).map_err(|error| failed(&error))?;
     let size = file.metadata().map_err(|error| failed(&error))?.len();
     let mut counts = Counts::default();
     let summary = read(file, |row| {

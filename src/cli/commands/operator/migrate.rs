@@ -12,16 +12,16 @@ pub(super) mod report;
 mod source_keys;
 pub(super) mod verify;
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, Seek};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::args::Flag;
 use crate::command::{Command, OutputKind};
 use crate::failure::{Failure, Outcome};
 use crate::invocation::Invocation;
+use crate::named_file::{self, InputFile};
 use crate::progress::{Operation, with_progress};
 use coffer_migrate::{Backup, BackupError, UnsealedBackup, unnamed_file};
 
@@ -70,7 +70,6 @@ pub const COMMANDS: &[Command] = &[Command {
             "Replace all data of a cluster that is initialized. A held cluster needs no -force: only differences are written. VAULT_TOKEN must be \
              allowed to restore snapshots. With -go-live: go live without checking the old server.",
         ),
-        Flag::text("config", "Not supported: Coffer has one storage, so there is none to copy to."),
     ],
     prints: OutputKind::Format,
     run: migrate,
@@ -80,12 +79,6 @@ pub const COMMANDS: &[Command] = &[Command {
 pub(super) const UNDECIDED: u8 = 2;
 
 fn migrate(run: &mut Invocation) -> Outcome {
-    if run.text("config").is_some() {
-        return Err(Failure::local(
-            "-config is a flag of Vault's command, which copies one storage to another. Coffer has one storage. To move in from Vault or \
-             OpenBao, pass a backup of that server: coffer operator migrate -dry-run FILE",
-        ));
-    }
     if run.is("source-stopped") && !run.is("go-live") {
         return Err(Failure::local("-source-stopped is a flag of -go-live"));
     }
@@ -107,7 +100,13 @@ fn migrate(run: &mut Invocation) -> Outcome {
     let rows = AtomicU64::new(0);
     let (count, mut progress) = (|| rows.load(Ordering::Relaxed), |read| rows.store(read, Ordering::Relaxed));
     let reading = Operation { name: "read", unit: "rows", total: None };
-    let backup = with_progress(&reading, count, || Backup::open(Path::new(&path), &mut progress));
+    if let Some(output) = run.text("output").map(PathBuf::from) {
+        run.reserve_output(&output);
+    }
+    let copy = named_file::is_stream(path.as_ref()).then(|| InputFile::open(path.as_ref())).transpose();
+    let copy = copy.map_err(|error| Failure::local(format!("{path}: {error}")))?;
+    let source = copy.as_ref().map_or_else(|| PathBuf::from(&path), InputFile::path);
+    let backup = with_progress(&reading, count, || Backup::open(&source, &mut progress));
     let backup = backup.map_err(|error| Failure::local(format!("{path}: {error}")))?;
     let mut backup = source_keys::unseal(run, backup)?;
     let total = Some(backup.rows().count());
@@ -156,13 +155,7 @@ fn failed(error: BackupError) -> Failure {
     Failure::local(error.to_string())
 }
 
-/// Writes a file that only its owner can read.
 fn write_output(path: &str, snapshot: &mut File) -> Result<(), Failure> {
-    let mut write = || {
-        let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
-        snapshot.rewind()?;
-        io::copy(snapshot, &mut file)?;
-        file.sync_all()
-    };
-    write().map_err(|error| Failure::local(format!("-output={path}: {error}")))
+    let written = snapshot.rewind().and_then(|()| named_file::write(Path::new(path), |file| io::copy(snapshot, file)));
+    written.map(drop).map_err(|error| Failure::local(format!("-output={path}: {error}")))
 }

@@ -3,9 +3,8 @@
 //! `save` verifies the snapshot while receiving it, and replaces a regular file only when the snapshot is complete.
 //! Not here: showing the contents of a file (`inspect`).
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, IsTerminal, Read, Write};
-use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -17,7 +16,8 @@ use crate::command::{Command, OutputKind};
 use crate::failure::{Failure, Outcome};
 use crate::fields::text;
 use crate::invocation::{Invocation, members_of};
-use crate::prompt;
+use crate::named_file::{self, InputFile};
+use crate::{confirm, prompt};
 use coffer_snapshot::{SnapshotOrigin, check};
 use serde_json::Value;
 
@@ -47,7 +47,10 @@ pub const COMMANDS: &[Command] = &[
         examples: &["operator raft snapshot restore raft.snap", "operator raft snapshot restore -force -hold raft.snap"],
         flags: &[
             Flag::switch("force", "Permit a snapshot of another cluster. Afterwards, the unseal keys of that cluster apply.").or("f"),
-            Flag::switch("hold", "Revoke no leases and rotate no credentials afterwards, for a rehearsal or an inspection."),
+            Flag::switch(
+                "hold",
+                "Revoke no leases and rotate no credentials afterwards, for a rehearsal or an inspection. With -force, a terminal asks for it.",
+            ),
         ],
         prints: OutputKind::Text,
         run: restore,
@@ -56,8 +59,9 @@ pub const COMMANDS: &[Command] = &[
 
 /// Interval of progress updates.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
-/// Longest chain of symbolic links, as in Linux.
-const LINKS_MAX: usize = 40;
+
+const WITHOUT_HOLD: &str = "Without -hold, the restored cluster revokes the leases of the snapshot when they expire. If the cluster of the \
+                            snapshot still runs, that deletes its database users. Use -hold for a rehearsal or an inspection.";
 
 /// Shows progress on a terminal.
 struct Progress {
@@ -90,13 +94,13 @@ impl Drop for Progress {
 }
 
 /// Reader that writes all data to `file` as well.
-struct TeeReader<R> {
+struct TeeReader<'f, R> {
     source: R,
-    file: File,
+    file: &'f mut File,
     progress: Progress,
 }
 
-impl<R: Read> Read for TeeReader<R> {
+impl<R: Read> Read for TeeReader<'_, R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let read = self.source.read(out)?;
         self.file.write_all(&out[..read])?;
@@ -113,11 +117,7 @@ fn save(run: &mut Invocation) -> Outcome {
     }
     let source =
         client_with_dr_token(run)?.download(&ApiCall::get("sys/storage/raft/snapshot")).map_err(|error| error.during(SAVE_ERROR))?;
-    let path = Path::new(&path);
-    let (saved, bytes) = match regular_file_at(path).map_err(|error| failed(&error))? {
-        Some(file) => replace(source, &file)?,
-        None => receive(source, path)?,
-    };
+    let (saved, bytes) = receive(source, Path::new(&path))?;
     if io::stderr().is_terminal() {
         run.warn(&saved_message(&saved, bytes));
     }
@@ -126,61 +126,12 @@ fn save(run: &mut Invocation) -> Outcome {
 
 const SAVE_ERROR: &str = "Error taking the snapshot";
 
-fn failed(error: &dyn std::error::Error) -> Failure {
-    Failure::remote(format!("{SAVE_ERROR}: {error}"))
-}
-
-/// Follows links to the regular file that `path` names or would create. `None` for a pipe, a device or a file descriptor.
-fn regular_file_at(path: &Path) -> io::Result<Option<PathBuf>> {
-    let mut path = path.to_owned();
-    for _ in 0..LINKS_MAX {
-        let metadata = match fs::symlink_metadata(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Some(path)),
-            metadata => metadata?,
-        };
-        if !metadata.is_symlink() {
-            return Ok(metadata.is_file().then_some(path));
-        }
-        let folder = fs::canonicalize(folder_of(&path))?;
-        // `/dev/stdout` leads to `/proc/PID/fd/1`. The owner of a descriptor would not see a file that replaces the open one.
-        if folder.starts_with("/proc") {
-            return Ok(None);
-        }
-        path = folder.join(fs::read_link(&path)?);
-    }
-    Err(io::Error::other("too many levels of symbolic links"))
-}
-
-/// Keeps the former contents of `file` until the snapshot is complete and durable.
-fn replace(source: impl Read, file: &Path) -> Result<(SnapshotOrigin, u64), Failure> {
-    let part = file.with_added_extension("part");
-    let saved = receive(source, &part).and_then(|saved| {
-        fs::rename(&part, file).and_then(|()| File::open(folder_of(file))?.sync_all()).map_err(|error| failed(&error))?;
-        Ok(saved)
-    });
-    if saved.is_err() {
-        // The first error is the one to report.
-        let _ = fs::remove_file(&part);
-    }
-    saved
-}
-
 fn receive(source: impl Read, path: &Path) -> Result<(SnapshotOrigin, u64), Failure> {
-    let file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path).map_err(|error| failed(&error))?;
-    let mut source = TeeReader { source, file, progress: Progress::new("received") };
-    let saved = check(&mut source).map_err(|error| failed(&error))?;
-    sync_if_stored(&source.file).map_err(|error| failed(&error))?;
-    Ok((saved, source.progress.bytes))
-}
-
-/// Pipes and character devices reject an fsync.
-fn sync_if_stored(file: &File) -> io::Result<()> {
-    let kind = file.metadata()?.file_type();
-    if kind.is_file() || kind.is_block_device() { file.sync_all() } else { Ok(()) }
-}
-
-fn folder_of(path: &Path) -> &Path {
-    path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
+    let written = named_file::write(path, |file| {
+        let mut source = TeeReader { source, file, progress: Progress::new("received") };
+        Ok((check(&mut source).map_err(io::Error::other)?, source.progress.bytes))
+    });
+    written.map_err(|error| Failure::remote(format!("{SAVE_ERROR}: {error}")))
 }
 
 fn saved_message(saved: &SnapshotOrigin, bytes: u64) -> String {
@@ -207,22 +158,21 @@ impl<R: Read> Read for ProgressReader<R> {
     }
 }
 
+fn upload_of(file: &InputFile) -> io::Result<Box<dyn Read>> {
+    Ok(Box::new(ProgressReader { source: file.reader()?, progress: Progress::new("sent") }))
+}
+
 fn verify(run: &mut Invocation) -> Outcome {
     const VERIFY_ERROR: &str = "Error verifying the snapshot";
     run.expect_one_arg()?;
     let path = PathBuf::from(run.arg(0).trim());
     let failed = |error: String| Failure::remote(error).during(VERIFY_ERROR);
-    // Each pass and each redirect reads the file again.
-    if !fs::metadata(&path).map_err(|error| failed(format!("{}: {error}", path.display())))?.is_file() {
-        return Err(failed(format!("{} is not a regular file", path.display())));
-    }
+    let file = InputFile::open(&path).map_err(|error| failed(format!("{}: {error}", path.display())))?;
     let verified = if run.is("offline") {
         let shares = |count| prompt::unseal_keys(count, run.may_ask()).map_err(|failure| failure.text);
-        (run.local.verify_snapshot)(&path, &shares).map_err(failed)?
+        (run.local.verify_snapshot)(&file, &shares).map_err(failed)?
     } else {
-        let source = || -> io::Result<Box<dyn Read>> {
-            Ok(Box::new(ProgressReader { source: File::open(&path)?, progress: Progress::new("sent") }))
-        };
+        let source = || upload_of(&file);
         let response = run.client()?.upload("sys/storage/raft/snapshot-verify", &source).map_err(|error| error.during(VERIFY_ERROR))?;
         Value::Object(members_of(&response.json().unwrap_or_default()))
     };
@@ -240,19 +190,23 @@ fn restore(run: &mut Invocation) -> Outcome {
     run.expect_one_arg()?;
     let path = run.arg(0).trim().to_owned();
     let client = run.client()?;
-    let open = || File::open(&path).map_err(|error| Failure::remote(format!("Error opening snapshot file {path:?}: {error}")));
-    let file = open()?;
+    let unreadable = |error| Failure::remote(format!("Error opening snapshot file {path:?}: {error}"));
+    let file = InputFile::open(path.as_ref()).map_err(unreadable)?;
+    let mut holds = run.is("hold");
     if !client.explains() {
         // Detect a damaged file before sending it.
-        let summary = check(file).map_err(|error| Failure::remote(format!("Error reading snapshot file {path:?}: {error}")))?;
+        let summary = check(file.reader().map_err(unreadable)?);
+        let summary = summary.map_err(|error| Failure::remote(format!("Error reading snapshot file {path:?}: {error}")))?;
         if let (SnapshotOrigin::Ours(summary), true) = (&summary, io::stderr().is_terminal()) {
             run.warn(&format!("Restoring the cluster {:?} as it was at {}.", summary.meta.cluster_name, summary.meta.created));
         }
+        if run.is("force") {
+            holds = confirm::switch(run, "hold", WITHOUT_HOLD)?;
+        }
     }
     let target = if run.is("force") { "sys/storage/raft/snapshot-force" } else { "sys/storage/raft/snapshot" };
-    let target = [target, if run.is("hold") { "/hold" } else { "" }].concat();
-    let source =
-        || -> io::Result<Box<dyn Read>> { Ok(Box::new(ProgressReader { source: File::open(&path)?, progress: Progress::new("sent") })) };
+    let target = [target, if holds { "/hold" } else { "" }].concat();
+    let source = || upload_of(&file);
     let response = client.upload(&target, &source).map_err(|error| error.during("Error installing the snapshot"))?;
     run.warn_of(&response.json().unwrap_or_default());
     Ok(0)
@@ -260,8 +214,7 @@ fn restore(run: &mut Invocation) -> Outcome {
 
 #[cfg(test)]
 mod tests {
-    use std::os::fd::AsRawFd;
-    use std::os::unix::fs::symlink;
+    use std::fs;
 
     use super::*;
     use coffer_snapshot::{SnapshotMetadata, Writer};
@@ -282,31 +235,5 @@ mod tests {
             (2, "Error taking the snapshot: the snapshot is incomplete or damaged: unexpected end of the file")
         );
         assert!(receive(&b"<html>"[..], &part).unwrap_err().text.ends_with("not a snapshot of Coffer"));
-    }
-
-    #[test]
-    fn a_failed_save_keeps_the_former_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("backup.snap");
-        fs::write(&file, "former").unwrap();
-        replace(&b"<html>"[..], &file).unwrap_err();
-        assert_eq!(fs::read_to_string(&file).unwrap(), "former");
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
-    }
-
-    #[test]
-    fn only_regular_files_are_replaced() {
-        let temporary = tempfile::tempdir().unwrap();
-        let folder = temporary.path().canonicalize().unwrap();
-        let open = File::create(folder.join("existing")).unwrap();
-        let behind_link = |name: &str, target: &str| {
-            symlink(target, folder.join(name)).unwrap();
-            regular_file_at(&folder.join(name))
-        };
-        assert_eq!(behind_link("latest", "existing").unwrap(), Some(folder.join("existing")));
-        assert_eq!(behind_link("next", "new").unwrap(), Some(folder.join("new")));
-        assert_eq!(behind_link("device", "/dev/null").unwrap(), None);
-        assert_eq!(behind_link("descriptor", &format!("/proc/self/fd/{}", open.as_raw_fd())).unwrap(), None);
-        assert!(behind_link("loop", "loop").is_err());
     }
 }

@@ -1,5 +1,6 @@
-//! `replication`: status, topology, lag and switchover. Not in Vault's client. Other changes are `write sys/replication/…`.
+//! `replication`: status, topology, lag, switchover and DR tokens. Not in Vault's client. Other changes are `write sys/replication/…`.
 
+mod dr_token;
 mod lag;
 mod status;
 mod switchover;
@@ -33,6 +34,15 @@ pub const COMMANDS: &[Command] = &[
         flags: &[DR_TOKEN],
         prints: OutputKind::Format,
         run: topology::run,
+    },
+    Command {
+        name: "replication dr-token",
+        summary: "Create the token that promotes a DR secondary",
+        arguments: "",
+        examples: &["replication dr-token -field=token"],
+        flags: &[Flag::time("ttl", "Lifetime of the token. Default: 8760h. The maximum TTL of tokens is raised to it for one request.")],
+        prints: OutputKind::Field,
+        run: dr_token::run,
     },
     Command {
         name: "replication lag",

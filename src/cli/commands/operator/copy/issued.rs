@@ -30,6 +30,7 @@ fn revoke_in_target(scope: &Scope<'_>, path: &str, plural: &str, accessors: &BTr
         return Ok(());
     }
     if !scope.pass.options.may_revoke {
+        scope.pass.leave_credentials();
         let consequence = "they are valid there, even if the cluster has revoked them. -revoke revokes them";
         note_count(scope, path, accessors.len(), plural, "target", consequence);
         return Ok(());

@@ -61,12 +61,14 @@ struct Section {
 pub(super) struct Report {
     mode: Mode,
     pub(super) objects: u64,
+    /// Whether tokens or secret IDs that only the target has stay valid.
+    pub(super) leaves_credentials: bool,
     sections: BTreeMap<NoteKind, Section>,
 }
 
 impl Report {
     pub(super) fn new(mode: Mode) -> Self {
-        Self { mode, objects: 0, sections: BTreeMap::new() }
+        Self { mode, objects: 0, leaves_credentials: false, sections: BTreeMap::new() }
     }
 
     pub(super) fn add(&mut self, kind: NoteKind, note: Note) {

@@ -36,6 +36,10 @@ impl<'o> Pass<'o> {
         self.objects.load(Ordering::Relaxed)
     }
 
+    pub(super) fn leave_credentials(&self) {
+        self.report.lock().leaves_credentials = true;
+    }
+
     pub(super) fn into_report(self) -> Report {
         let mut report = self.report.into_inner();
         report.objects = self.objects.into_inner();

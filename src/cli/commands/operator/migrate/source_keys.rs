@@ -1,19 +1,18 @@
 //! Keys of the old server: unseal keys from a file, standard input or prompts, or the auto-unseal service through a command.
 
-use std::fs;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
 use super::failed;
 use crate::failure::Failure;
 use crate::invocation::Invocation;
-use crate::prompt;
+use crate::{named_file, prompt};
 use coffer_migrate::{Backup, SealConfig, SealKey, UnsealedBackup, parse_key};
 use coffer_types::Secret;
 use data_encoding::BASE64;
 
 /// Largest file with unseal keys. 255 shares have less than 32 KiB.
-const KEYS_BYTES_MAX: u64 = 64 * 1024;
+const KEYS_BYTES_MAX: usize = 64 * 1024;
 
 /// Type of the seal with a key in the server's configuration.
 const STATIC: &str = "static";
@@ -43,11 +42,12 @@ pub(super) fn unseal(run: &Invocation, backup: Backup) -> Result<UnsealedBackup,
 
 fn from_file(path: &str) -> Result<Vec<Secret<Vec<u8>>>, Failure> {
     let unreadable = |error: &dyn std::fmt::Display| Failure::local(format!("-keys-file={path}: {error}"));
-    if fs::metadata(path).map_err(|error| unreadable(&error))?.len() > KEYS_BYTES_MAX {
+    let bytes = named_file::read(path.as_ref()).map_err(|error| unreadable(&error))?;
+    if bytes.expose().len() > KEYS_BYTES_MAX {
         return Err(unreadable(&"the file is too large for unseal keys"));
     }
-    let text = Secret::new(fs::read_to_string(path).map_err(|error| unreadable(&error))?);
-    let lines = text.expose().lines().map(str::trim).filter(|line| !line.is_empty());
+    let text = str::from_utf8(bytes.expose()).map_err(|error| unreadable(&error))?;
+    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     lines.map(parse_key).collect::<Result<_, _>>().map_err(|error| unreadable(&error))
 }
 
