@@ -1,5 +1,4 @@
 //! Addresses of this node: listeners, and the addresses announced to clients and other nodes. Derived from the listener if not configured.
-//! configuration has none.
 
 use std::net::SocketAddr;
 
@@ -19,13 +18,14 @@ pub struct AdvertisedAddresses {
     pub warning: Option<String>,
 }
 
-/// Returns the address of the cluster port: as configured, or the port after that of the first listener; any free port if no other node can
+/// Returns the address of the cluster port: as configured, or the port after that of the first TCP listener; any free port if no other node can
 /// join.
 ///
 /// # Errors
 /// If the address of the first listener has no port.
 pub fn cluster_bind(config: &Config) -> Result<String, ConfigError> {
-    let listener = config.listeners.first().ok_or_else(|| ConfigError::whole("at least one listener is required"))?;
+    let listener = config.listeners.iter().find(|listener| listener.socket.is_none());
+    let listener = listener.ok_or_else(|| ConfigError::whole("at least one TCP listener is required"))?;
     if let Some(address) = &listener.cluster_address {
         return Ok(address.clone());
     }
@@ -46,7 +46,7 @@ pub fn cluster_bind(config: &Config) -> Result<String, ConfigError> {
 /// # Errors
 /// If an address is invalid.
 pub fn advertised(config: &Config, api_bound: SocketAddr, cluster_bound: SocketAddr) -> Result<AdvertisedAddresses, ConfigError> {
-    let listener = config.listeners.first().ok_or_else(|| ConfigError::whole("at least one listener is required"))?;
+    let listener = &config.listeners[config.api_listener()?];
     let mut warning = None;
     let api = match &config.api_addr {
         Some(addr) if addr.starts_with("http://") || addr.starts_with("https://") => addr.trim_end_matches('/').to_owned(),

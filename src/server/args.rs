@@ -2,6 +2,7 @@
 //!
 //! Not here: help texts (`cli::SERVER_FLAGS`).
 
+use coffer_cli::{Flag, HTTP_FLAGS};
 use coffer_types::parse_bool;
 use std::path::PathBuf;
 
@@ -26,6 +27,8 @@ pub struct Args {
     pub dev_tls: bool,
     /// `-dev-tls-cert-dir`: folder for the certificates of dev mode.
     pub dev_tls_cert_dir: Option<PathBuf>,
+    /// `-dev-tls-san`, repeatable.
+    pub dev_tls_names: Vec<String>,
     /// `-dev-plugin-dir`.
     pub dev_plugin_dir: Option<PathBuf>,
     /// `-dev-plugin-init=false`.
@@ -36,15 +39,16 @@ pub struct Args {
     pub log_format: Option<String>,
     /// `-log-file`.
     pub log_file: Option<PathBuf>,
+    /// `-log-rotate-*`: names and values.
+    pub log_rotation: Vec<(String, String)>,
     /// `-help`.
     pub help: bool,
     /// Ignored flags that have an effect in Vault.
     pub without_effect: Vec<String>,
 }
 
-/// Ignored flags with a value. They cause a warning.
-const IGNORED_VALUES: &[&str] =
-    &["experiment", "log-rotate-bytes", "log-rotate-duration", "log-rotate-max-files", "dev-latency", "dev-latency-jitter"];
+/// Ignored flags with a value. They cause a warning, as do the flags of a client.
+const IGNORED_VALUES: &[&str] = &["experiment", "pprof-dump-dir", "dev-latency", "dev-latency-jitter"];
 /// Ignored flags without a value. They cause a warning.
 const IGNORED: &[&str] = &["exit-on-core-shutdown", "combine-logs", "disable-gated-logs", "dev-ha", "dev-transactional"];
 /// Unsupported flags, with an alternative. They cause an error.
@@ -81,11 +85,16 @@ impl Args {
             // Start scripts pass all flags, with empty values for those that are not set.
             let present = |text: String| (!text.is_empty()).then_some(text);
             let mut value = || inline.clone().or_else(|| args.next()).ok_or_else(|| format!("flag needs an argument: -{name}"));
+            let of_client = HTTP_FLAGS.iter().find(|flag| flag.name == name || flag.alias == Some(name));
             match name {
                 "config" => out.config.push(value()?.into()),
                 "log-level" => out.log_level = Some(value()?),
                 "log-format" => out.log_format = Some(value()?),
                 "log-file" => out.log_file = Some(value()?.into()),
+                "log-rotate-bytes" | "log-rotate-duration" | "log-rotate-max-files" => {
+                    out.log_rotation.extend(present(value()?).map(|text| (format!("-{name}"), text)));
+                }
+                "dev-tls-san" => out.dev_tls_names.extend(present(value()?)),
                 "dev-root-token-id" => out.dev_root_token = present(value()?),
                 "dev-listen-address" => out.dev_listen_address = present(value()?),
                 "dev" => out.dev = is_on?,
@@ -97,8 +106,8 @@ impl Args {
                 "dev-plugin-dir" => out.dev_plugin_dir = present(value()?).map(PathBuf::from),
                 "dev-plugin-init" => out.dev_skip_plugin_init = !is_on?,
                 "h" | "help" => out.help = true,
-                _ if IGNORED.contains(&name) => {}
-                _ if IGNORED_VALUES.contains(&name) => {
+                _ if IGNORED.contains(&name) || of_client.is_some_and(Flag::is_switch) => out.without_effect.push(format!("-{name}")),
+                _ if IGNORED_VALUES.contains(&name) || of_client.is_some() => {
                     value()?;
                     out.without_effect.push(format!("-{name}"));
                 }
@@ -133,11 +142,14 @@ mod tests {
     fn parses_all_forms_of_flags() {
         let expected = Args { config: vec!["a.hcl".into(), "b".into()], dev: true, dev_root_token: Some("root".into()), ..Args::default() };
         assert_eq!(parse(&["-config=a.hcl", "-config", "b", "-dev", "-dev-root-token-id=root"]), Ok(expected.clone()));
-        assert_eq!(parse(&["--config=a.hcl", "--config=b", "-dev=true", "-dev-root-token-id", "root", "-dev-ha"]), Ok(expected));
+        assert_eq!(parse(&["--config=a.hcl", "--config=b", "-dev=true", "-dev-root-token-id", "root"]), Ok(expected));
         assert_eq!(parse(&["-dev=false"]).map(|args| args.dev), Ok(false));
         let nothing = ["-dev-root-token-id=", "-dev-listen-address", "", "-dev-tls-cert-dir="];
         assert_eq!(parse(&nothing), Ok(Args::default()), "an empty value is none");
-        assert_eq!(parse(&["-log-rotate-bytes=1"]).unwrap().without_effect, ["-log-rotate-bytes"]);
+        assert_eq!(
+            parse(&["-dev-ha", "-address", "a", "-tls-skip-verify"]).unwrap().without_effect,
+            ["-dev-ha", "-address", "-tls-skip-verify"]
+        );
         let tls = parse(&["-dev-tls", "-dev-tls-cert-dir=certs"]).unwrap();
         assert!(tls.dev && tls.dev_tls && tls.dev_tls_cert_dir == Some("certs".into()));
     }
@@ -147,6 +159,19 @@ mod tests {
         for flag in coffer_cli::SERVER_FLAGS {
             let args = parse(&[&format!("-{}=true", flag.name)]).unwrap();
             assert!(args != Args::default() && args.without_effect.is_empty(), "-{}", flag.name);
+        }
+    }
+
+    #[test]
+    fn each_flag_of_vault_works_or_is_refused_or_warns() {
+        let lines = include_str!("../cli/vault_flags.txt").lines();
+        for flag in
+            lines.filter_map(|line| line.strip_prefix("server:").or_else(|| line.strip_prefix("HTTP:"))).flat_map(str::split_whitespace)
+        {
+            match parse(&[&format!("-{flag}=true")]) {
+                Ok(args) => assert_ne!(args, Args::default(), "-{flag} is ignored silently"),
+                Err(error) => assert!(error.starts_with(&format!("-{flag} is not supported: ")), "{error}"),
+            }
         }
     }
 

@@ -39,7 +39,8 @@ pub fn storage(config: &Config) -> String {
 
 fn describe(listener: &Listener, cluster_addr: &str, longest: Duration) -> String {
     format!(
-        "tcp (addr: {:?}, cluster address: {:?}, max_request_duration: {:?}, max_request_size: \"{}\", tls: {:?})",
+        "{} (addr: {:?}, cluster address: {:?}, max_request_duration: {:?}, max_request_size: \"{}\", tls: {:?})",
+        listener.kind(),
         listener.address,
         listener.cluster_address.as_deref().unwrap_or(cluster_addr),
         Ttl(longest.as_secs()).go_string(),

@@ -40,7 +40,7 @@ impl DevMode {
             .with_context(|| format!("-dev-listen-address {address:?} must be a host and a port, such as 127.0.0.1:8200"))?;
         let folder = TempFolder::make().context("create a folder for dev mode")?;
         let tls = match args.dev_tls {
-            true => Some(DevTls::make(args.dev_tls_cert_dir.as_deref().unwrap_or(folder.path()), &address)?),
+            true => Some(DevTls::make(args.dev_tls_cert_dir.as_deref().unwrap_or(folder.path()), &address, &args.dev_tls_names)?),
             false => None,
         };
         Ok(Self { folder, address, tls })

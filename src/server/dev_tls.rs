@@ -30,7 +30,7 @@ impl DevTls {
     ///
     /// # Errors
     /// If the folder is missing or cannot be written.
-    pub fn make(folder: &Path, listen_address: &str) -> anyhow::Result<Self> {
+    pub fn make(folder: &Path, listen_address: &str, further_names: &[String]) -> anyhow::Result<Self> {
         let ca_key = KeyPair::generate()?;
         let mut ca = CertificateParams::default();
         ca.distinguished_name.push(DnType::CommonName, "Coffer dev mode");
@@ -39,7 +39,8 @@ impl DevTls {
         let ca = ca.self_signed(&ca_key)?;
 
         let key = KeyPair::generate()?;
-        let mut leaf = CertificateParams::new(names(listen_address)).context("invalid listen address for a certificate")?;
+        let mut leaf = CertificateParams::new([&names(listen_address), further_names].concat())
+            .context("invalid listen address or -dev-tls-san for a certificate")?;
         leaf.distinguished_name.push(DnType::CommonName, "localhost");
         leaf.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         leaf.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
@@ -91,12 +92,14 @@ mod tests {
     fn certificates_are_removed_with_the_server() {
         use std::os::unix::fs::PermissionsExt;
         let folder = tempfile::tempdir().unwrap();
-        let certificates = DevTls::make(folder.path(), "127.0.0.1:8200").unwrap();
+        let certificates = DevTls::make(folder.path(), "127.0.0.1:8200", &["dev.example.com".to_owned()]).unwrap();
+        let chain = coffer_tls::certificates(&certificates.cert_file).unwrap();
+        assert!(String::from_utf8_lossy(&chain[0]).contains("dev.example.com"));
         assert_eq!(certificates.key_file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
         drop(certificates);
         assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
         let missing = folder.path().join("missing");
-        assert!(format!("{:#}", DevTls::make(&missing, "a:1").unwrap_err()).contains("missing/vault-ca.pem: No such file"));
+        assert!(format!("{:#}", DevTls::make(&missing, "a:1", &[]).unwrap_err()).contains("missing/vault-ca.pem: No such file"));
     }
 
     #[test]

@@ -40,7 +40,7 @@ pub fn diagnose(request: &DiagnoseRequest) -> Vec<CheckReport> {
     reports.extend(config.warnings.iter().map(|warning| report("configuration", CheckStatus::Warning, warning.clone())));
     let skips = |name: &str| request.skip.iter().any(|skipped| skipped == name);
     for listener in &config.listeners {
-        reports.push(if skips("listener") { skipped(&format!("listener {}", listener.address)) } else { check_port(&listener.address) });
+        reports.push(if skips("listener") { skipped(&format!("listener {}", listener.address)) } else { check_address(listener) });
         reports.extend(check_certificate(listener));
     }
     reports.push(match &config.storage {
@@ -60,10 +60,17 @@ fn skipped(name: &str) -> CheckReport {
     report(name, CheckStatus::Skipped, "")
 }
 
-fn check_port(address: &str) -> CheckReport {
-    let name = format!("listener {address}");
-    match TcpListener::bind(address) {
-        Ok(_) => report(name, CheckStatus::Success, ""),
+fn check_address(listener: &Listener) -> CheckReport {
+    let name = format!("listener {}", listener.address);
+    let bound = match &listener.socket {
+        Some(socket) => {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build();
+            runtime.and_then(|runtime| runtime.block_on(async { socket.bind().map(drop) }))
+        }
+        None => TcpListener::bind(&listener.address).map(drop),
+    };
+    match bound {
+        Ok(()) => report(name, CheckStatus::Success, ""),
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
             report(name, CheckStatus::Failure, "the address is in use: if the server is running, add -skip=listener")
         }

@@ -142,6 +142,9 @@ fn prepare(args: &Args, env: &dyn Fn(&str) -> Option<String>) -> anyhow::Result<
     if let Some(file) = &args.log_file {
         config.log.file = Some(file.clone());
     }
+    for (flag, value) in &args.log_rotation {
+        config.log.set_rotation(flag, value)?;
+    }
     let logs = Logs::start(&config.log.options())?;
     for warning in &config.warnings {
         tracing::warn!("{warning}");
@@ -274,6 +277,10 @@ fn reload_config(args: &Args, logs: &Logs, env: &dyn Fn(&str) -> Option<String>)
     if args.config.is_empty() {
         return None;
     }
+    if let Some(path) = args.config.iter().find(|path| config::is_stream(path)) {
+        tracing::warn!(file = %path.display(), "the configuration is not reloaded: a pipe or a device can be read only once");
+        return None;
+    }
     let read = Config::load(&args.config, env);
     if let Err(error) = &read {
         tracing::error!(%error, "failed to reload the configuration, keeping the old one");
@@ -287,27 +294,40 @@ fn reload_config(args: &Args, logs: &Logs, env: &dyn Fn(&str) -> Option<String>)
     Some(config)
 }
 
-/// File with the process id. Removed on drop.
-struct PidFile(PathBuf);
+/// File with the process id. A regular file is removed on drop.
+struct PidFile(Option<PathBuf>);
 
 impl PidFile {
     fn write(path: &std::path::Path) -> std::io::Result<Self> {
         std::fs::write(path, format!("{}\n", std::process::id()))?;
+        let file = cli::regular_file_at(path)?;
         // The file is readable for all users, because monitoring needs it.
-        std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o644))?;
-        Ok(Self(path.to_owned()))
+        file.iter().try_for_each(|file| std::fs::set_permissions(file, std::fs::Permissions::from_mode(0o644)))?;
+        Ok(Self(file))
     }
 }
 
 impl Drop for PidFile {
     fn drop(&mut self) {
-        let _ = std::fs::remove_file(&self.0);
+        let _ = self.0.as_ref().map(std::fs::remove_file);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_pid_file_leaves_pipes_and_links_in_place() {
+        let folder = tempfile::tempdir().unwrap();
+        let [pipe, link, file] = ["pipe", "link", "file"].map(|name| folder.path().join(name));
+        nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
+        let _reader = std::fs::File::options().read(true).write(true).open(&pipe).unwrap();
+        std::os::unix::fs::symlink(&file, &link).unwrap();
+        drop([&pipe, &link].map(|path| PidFile::write(path).unwrap()));
+        assert_eq!(pipe.metadata().unwrap().permissions().mode() & 0o777, 0o700);
+        assert!(link.is_symlink() && !file.exists());
+    }
 
     #[test]
     fn coffers_variables_have_priority_over_vaults() {

@@ -14,7 +14,6 @@ use super::config::{Config, Listener, Registration, StorageConfig};
 use super::data_folder::DataFolder;
 use super::gauges::Gauges;
 use super::join_client::{HttpJoinClient, api_host};
-use super::memory::MemoryBudget;
 use super::registration::consul::ConsulRegistry;
 use super::registration::{self, Registry};
 use super::replication::HttpPrimaryApi;
@@ -22,6 +21,7 @@ use super::s3::S3;
 use super::tasks::Tasks;
 use super::{certificate_renewal, downgrade_guard};
 use crate::{cluster, core, http, raft};
+use coffer_config_file::SocketFile;
 use coffer_core::node::identity::NodeIdentity;
 use coffer_core::{Core, Upstream};
 use coffer_crypto::entropy::OsEntropy;
@@ -48,6 +48,7 @@ pub struct Node {
     pub(super) api: Api,
     /// Bound listeners that are not served yet.
     closed: Vec<BoundListener>,
+    socket_files: Vec<SocketFile>,
     doors: Tasks,
     lifecycle: Tasks,
     port: cluster::Handle,
@@ -73,11 +74,11 @@ impl Node {
     ) -> anyhow::Result<Self> {
         let storage = config.storage.as_ref().context("a storage stanza is required")?;
         let tls = config.listeners.iter().map(load_tls).collect::<Result<Vec<_>, _>>()?;
-        let listeners = bind(config, &tls).await?;
-        let first = listeners.first().context("at least one listener is required")?;
+        let (listeners, socket_files) = bind(config, &tls).await?;
+        let api_bound = listeners[config.api_listener()?].address().context("the listener of the API has no port")?;
         let cluster_bind = addresses::cluster_bind(config)?;
         let cluster_socket = http::bind(&cluster_bind).await.with_context(|| format!("cannot listen on {cluster_bind}"))?;
-        let addresses = addresses::advertised(config, first.address(), cluster_socket.local_addr()?)?;
+        let addresses = addresses::advertised(config, api_bound, cluster_socket.local_addr()?)?;
         if let Some(warning) = &addresses.warning {
             tracing::warn!("{warning}");
         }
@@ -161,10 +162,13 @@ impl Node {
         let gauges = Gauges {
             folder: folder.path().to_owned(),
             identity: identity.subscribe(),
-            listeners: listeners.iter().zip(&tls).filter_map(|(bound, tls)| Some((bound.address(), tls.clone()?))).collect(),
+            listeners: listeners.iter().zip(&tls).filter_map(|(bound, tls)| Some((bound.address()?, tls.clone()?))).collect(),
             clock: Arc::new(SystemClock),
             machine: coffer_health::Machine {
-                has_plaintext_listener: listeners.iter().zip(&tls).any(|(bound, tls)| tls.is_none() && !bound.address().ip().is_loopback()),
+                has_plaintext_listener: listeners
+                    .iter()
+                    .zip(&tls)
+                    .any(|(bound, tls)| tls.is_none() && bound.address().is_some_and(|address| !address.ip().is_loopback())),
                 can_swap: super::hardening::has_swap(),
                 ..Default::default()
             },
@@ -197,13 +201,13 @@ impl Node {
         }
         tracing::info!(node = name, api = addresses.api, cluster = addresses.cluster, "node started");
         let doors = Tasks::default();
-        Ok(Self { core, addresses, tls, api, closed: listeners, doors, lifecycle, port, raft, store, folder })
+        Ok(Self { core, addresses, tls, api, closed: listeners, socket_files, doors, lifecycle, port, raft, store, folder })
     }
 
     /// Starts responding to clients.
     pub fn serve(&mut self) {
         for listener in self.closed.drain(..) {
-            let address = listener.address();
+            let address = listener.address().map_or_else(|| "unix".to_owned(), |address| address.to_string());
             self.doors.spawn(format!("listener {address}"), listener.run(self.api.clone(), self.doors.stop_token()));
         }
     }
@@ -211,7 +215,8 @@ impl Node {
     /// Closes the connections of clients. New clients wait for their responses until [`Node::serve`].
     pub(super) async fn pause(&mut self, config: &Config) -> anyhow::Result<()> {
         std::mem::take(&mut self.doors).end(STOP_TIMEOUT).await;
-        self.closed = bind(config, &self.tls).await?;
+        self.socket_files.clear();
+        (self.closed, self.socket_files) = bind(config, &self.tls).await?;
         Ok(())
     }
 
@@ -253,14 +258,23 @@ impl Node {
     }
 }
 
-async fn bind(config: &Config, tls: &[Option<Arc<TlsIdentity>>]) -> anyhow::Result<Vec<BoundListener>> {
-    let mut listeners = Vec::new();
+async fn bind(config: &Config, tls: &[Option<Arc<TlsIdentity>>]) -> anyhow::Result<(Vec<BoundListener>, Vec<SocketFile>)> {
+    let (mut listeners, mut socket_files) = (Vec::new(), Vec::new());
     for (listener, tls) in config.listeners.iter().zip(tls) {
-        let bound = BoundListener::bind(&listener.address, tls.clone(), limits(listener, config.memory)).await?;
+        let limits = limits(listener, config);
+        let bound = match &listener.socket {
+            Some(socket) => {
+                let (socket, file) = socket.bind().with_context(|| format!("cannot listen on {}", listener.address))?;
+                socket_files.push(file);
+                BoundListener::unix(socket, limits)
+            }
+            None => BoundListener::bind(&listener.address, tls.clone(), limits).await?,
+        };
+        let bound = bound.with_custom_headers(listener.custom_headers.clone()).with_metrics_path(listener.metrics_path.as_deref());
         let bound = bound.with_forwarded_for(listener.forwarded_for.clone()).with_redactions(listener.redactions.clone());
         listeners.push(bound.with_proxy_protocol(listener.proxy_protocol.clone()).with_chroot_namespace(&listener.chroot_namespace));
     }
-    Ok(listeners)
+    Ok((listeners, socket_files))
 }
 
 fn kept_snapshots(config: &Config, data: &Path) -> core::snapshots::SafetySnapshotConfig {
@@ -328,9 +342,9 @@ fn tune(options: &mut raft::RaftConfig, storage: &StorageConfig) {
     options.election_timeout.1 *= multiplier;
 }
 
-fn limits(listener: &Listener, memory: MemoryBudget) -> Limits {
+fn limits(listener: &Listener, config: &Config) -> Limits {
     Limits {
-        connections: memory.connections(),
+        connections: config.memory.connections(),
         body_bytes: usize::try_from(listener.max_request_bytes).unwrap_or(usize::MAX),
         shape: listener.shape,
         header_timeout: listener.read_header_timeout,
@@ -338,6 +352,8 @@ fn limits(listener: &Listener, memory: MemoryBudget) -> Limits {
         idle_timeout: listener.idle_timeout,
         write_timeout: listener.write_timeout.unwrap_or(listener.idle_timeout),
         unauthenticated_metrics: listener.unauthenticated_metrics,
+        metrics_access: listener.metrics_access,
+        request_duration: Some(config.request_duration(listener)),
     }
 }
 

@@ -1,9 +1,6 @@
 //! `operator raft snapshot verify -offline`: verifies a snapshot with its unseal keys.
 
-use std::fs::File;
-use std::path::Path;
-
-use coffer_cli::ShareSource;
+use coffer_cli::{InputFile, ShareSource};
 use coffer_core::snapshots::verify_with_shares;
 use serde_json::{Value, json};
 
@@ -11,6 +8,6 @@ use serde_json::{Value, json};
 ///
 /// # Errors
 /// With a text for the operator.
-pub fn verify_snapshot(file: &Path, shares: ShareSource<'_>) -> Result<Value, String> {
-    verify_with_shares(|| File::open(file), shares).map(|verified| json!(verified)).map_err(|error| error.to_string())
+pub fn verify_snapshot(file: &InputFile, shares: ShareSource<'_>) -> Result<Value, String> {
+    verify_with_shares(|| file.reader(), shares).map(|verified| json!(verified)).map_err(|error| error.to_string())
 }

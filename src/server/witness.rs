@@ -41,6 +41,7 @@ impl WitnessConfig {
                 address = fields.address("address")?.or(address);
                 cluster_addr = fields.address("cluster_addr")?.or(cluster_addr);
                 log.merge(&mut fields)?;
+                log.merge_rotation(&mut fields)?;
                 fields.finish(&mut errors);
                 errors.extend(stanza.blocks.iter().map(|block| unknown(&file, &block.name, block.line)));
             }

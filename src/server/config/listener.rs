@@ -1,4 +1,4 @@
-//! `listener "tcp"`: address, certificates and limits.
+//! `listener "tcp"` and `listener "unix"`: address, certificates and limits.
 //!
 //! Not here: binding and certificates (`http`).
 
@@ -6,9 +6,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::read::{put, set};
-use super::{Config, ConfigError, restrictions};
-use coffer_config_file::{NO_CIPHER_SUITE, Stanza, StanzaReader, unknown};
-use coffer_http::{ClientCerts, Decoder, ForwardedCert, ForwardedFor, ProxyProtocol, Redaction, ShapeLimits};
+use super::{Config, ConfigError, custom_headers, restrictions};
+use coffer_config_file::{NO_CIPHER_SUITE, SocketConfig, Stanza, StanzaReader, unknown};
+use coffer_core::UnauthenticatedAccess;
+use coffer_http::{ClientCerts, CustomHeaders, Decoder, ForwardedCert, ForwardedFor, MetricsAccess, ProxyProtocol, Redaction, ShapeLimits};
 use coffer_tls::CipherSuites;
 use coffer_types::limits::TTL_SECS_MAX;
 use coffer_types::{ApiPath, Cidr, Ttl};
@@ -20,11 +21,24 @@ const REDACTIONS: [(&str, Redaction); 4] = [
     ("disable_replication_status_endpoints", Redaction::ReplicationStatus),
 ];
 
+const HEADERS: &str = "custom_response_headers";
+
+/// Restrictions that only a TCP listener can enforce.
+const TCP_RESTRICTIONS: &[&str] = &[
+    "tls_cert_file",
+    "tls_require_and_verify_client_cert",
+    "proxy_protocol_behavior",
+    "x_forwarded_for_reject_not_authorized",
+    "x_forwarded_for_reject_not_present",
+];
+
 /// Stanza `listener`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listener {
-    /// Address to listen on.
+    /// Address to listen on, or the path of `socket`.
     pub address: String,
+    /// Settings of a Unix socket; `None` for TCP.
+    pub socket: Option<SocketConfig>,
     /// Address of the cluster port. Default: the same host with the next port.
     pub cluster_address: Option<String>,
     /// Certificate and key; `None` for plain HTTP.
@@ -43,6 +57,14 @@ pub struct Listener {
     pub write_timeout: Option<Duration>,
     /// Whether `sys/metrics` requires no token on this listener.
     pub unauthenticated_metrics: bool,
+    /// Whether metrics, other paths or both are served.
+    pub metrics_access: MetricsAccess,
+    /// A further path of `sys/metrics`.
+    pub metrics_path: Option<String>,
+    /// Stanza `custom_response_headers`.
+    pub custom_headers: CustomHeaders,
+    /// Operations of `enable_unauthenticated_access` that this listener forbids.
+    pub needs_token_for: UnauthenticatedAccess,
     /// Load balancers that may set the client's address in a header.
     pub forwarded_for: ForwardedFor,
     /// Path of the only namespace that is served, without slashes at the ends; empty for all.
@@ -59,6 +81,7 @@ impl Default for Listener {
     fn default() -> Self {
         Self {
             address: "127.0.0.1:8200".to_owned(),
+            socket: None,
             cluster_address: None,
             tls: None,
             max_request_bytes: coffer_types::limits::BODY_BYTES_MAX as u64,
@@ -68,12 +91,23 @@ impl Default for Listener {
             idle_timeout: Duration::from_secs(300),
             write_timeout: None,
             unauthenticated_metrics: false,
+            metrics_access: MetricsAccess::default(),
+            metrics_path: None,
+            custom_headers: CustomHeaders::default(),
+            needs_token_for: UnauthenticatedAccess::default(),
             forwarded_for: ForwardedFor::default(),
             chroot_namespace: String::new(),
             redactions: Vec::new(),
             proxy_protocol: ProxyProtocol::Off,
             shape: ShapeLimits::default(),
         }
+    }
+}
+
+impl Listener {
+    /// Returns the label of the stanza.
+    pub fn kind(&self) -> &'static str {
+        if self.socket.is_some() { "unix" } else { "tcp" }
     }
 }
 
@@ -95,21 +129,13 @@ pub struct Tls {
 /// # Errors
 /// The first invalid setting.
 pub fn read(config: &mut Config, file: &str, block: &Stanza) -> Result<Listener, ConfigError> {
-    if block.label != "tcp" {
-        return Err(ConfigError::at(file, block.line, format!("listener {:?} is not supported: only \"tcp\" is", block.label)));
-    }
     let mut listener = Listener::default();
     let mut fields = StanzaReader::of(file, block);
-    let mut address = |name: &str, port: u16| {
-        let address = fields.address(name)?.map(|address| {
-            let invalid =
-                || ConfigError::at(file, block.line, format!("{name} {address:?} must be a host and a port, such as 127.0.0.1:{port}"));
-            bind_address(&address, port).ok_or_else(invalid)
-        });
-        address.transpose()
-    };
-    put(&mut listener.address, address("address", 8200)?);
-    set(&mut listener.cluster_address, address("cluster_address", 8201)?);
+    match block.label.as_str() {
+        "tcp" => read_tcp(config, file, block, &mut fields, &mut listener)?,
+        "unix" => read_unix(file, block, &mut fields, &mut listener)?,
+        other => return Err(ConfigError::at(file, block.line, format!("listener {other:?} is not supported: \"tcp\" and \"unix\" are"))),
+    }
     match fields.bound("max_request_size")? {
         Some(0) => config.warnings.push(format!(
             "max_request_size cannot be disabled: the limit is {} bytes, in the listener at {file}:{}",
@@ -123,7 +149,50 @@ pub fn read(config: &mut Config, file: &str, block: &Stanza) -> Result<Listener,
     put(&mut listener.read_timeout, timeout(&mut fields, "http_read_timeout")?);
     put(&mut listener.idle_timeout, timeout(&mut fields, "http_idle_timeout")?);
     listener.write_timeout = timeout(&mut fields, "http_write_timeout")?;
-    listener.forwarded_for = forwarded_for(&mut fields, file, block.line)?;
+    let chroot = fields.text("chroot_namespace")?.unwrap_or_default();
+    listener.chroot_namespace = match chroot.trim_matches('/') {
+        "" | "root" => String::new(),
+        path if ApiPath::parse(path).is_ok() => path.to_owned(),
+        _ => return Err(ConfigError::at(file, block.line, format!("chroot_namespace {chroot:?} is not the path of a namespace"))),
+    };
+    for (name, redaction) in REDACTIONS {
+        listener.redactions.extend((fields.flag(name)? == Some(true)).then_some(redaction));
+    }
+    listener.shape = restrictions::shape_limits(&mut fields, &mut config.warnings)?;
+    listener.needs_token_for = restrictions::needs_token_for(&mut fields, &mut config.warnings)?;
+    let headers_in_list = fields.any(HEADERS);
+    fields.finish(&mut config.warnings);
+    if let Some(field) = headers_in_list {
+        custom_headers::read(&mut listener.custom_headers, &mut config.warnings, file, field.line, &field.value)?;
+    }
+    for inner in &block.blocks {
+        match inner.name.as_str() {
+            "telemetry" => read_telemetry(config, file, inner, &mut listener)?,
+            HEADERS => custom_headers::read(&mut listener.custom_headers, &mut config.warnings, file, inner.line, &inner.to_json())?,
+            name => config.warnings.push(unknown(file, name, inner.line)),
+        }
+    }
+    Ok(listener)
+}
+
+fn read_tcp(
+    config: &mut Config,
+    file: &str,
+    block: &Stanza,
+    fields: &mut StanzaReader<'_>,
+    listener: &mut Listener,
+) -> Result<(), ConfigError> {
+    let mut address = |name: &str, port: u16| {
+        let address = fields.address(name)?.map(|address| {
+            let invalid =
+                || ConfigError::at(file, block.line, format!("{name} {address:?} must be a host and a port, such as 127.0.0.1:{port}"));
+            bind_address(&address, port).ok_or_else(invalid)
+        });
+        address.transpose()
+    };
+    put(&mut listener.address, address("address", 8200)?);
+    set(&mut listener.cluster_address, address("cluster_address", 8201)?);
+    listener.forwarded_for = forwarded_for(fields, file, block.line)?;
     if listener.forwarded_for.client_cert.is_some() && listener.forwarded_for.authorized.is_empty() {
         config.warnings.push(format!(
             "x_forwarded_for_client_cert_header has no trusted sender, in the listener at {file}:{}: x_forwarded_for_authorized_addrs must name \
@@ -131,12 +200,6 @@ pub fn read(config: &mut Config, file: &str, block: &Stanza) -> Result<Listener,
             block.line
         ));
     }
-    let chroot = fields.text("chroot_namespace")?.unwrap_or_default();
-    listener.chroot_namespace = match chroot.trim_matches('/') {
-        "" | "root" => String::new(),
-        path if ApiPath::parse(path).is_ok() => path.to_owned(),
-        _ => return Err(ConfigError::at(file, block.line, format!("chroot_namespace {chroot:?} is not the path of a namespace"))),
-    };
     let is_plain = fields.flag("tls_disable")?.unwrap_or(false);
     let cert_file = fields.text("tls_cert_file")?;
     let key_file = fields.text("tls_key_file")?;
@@ -144,6 +207,9 @@ pub fn read(config: &mut Config, file: &str, block: &Stanza) -> Result<Listener,
     let asks_clients = !fields.flag("tls_disable_client_certs")?.unwrap_or(false);
     let client_ca_file = fields.text("tls_client_ca_file")?.map(PathBuf::from);
     let requires_cert = fields.flag("tls_require_and_verify_client_cert")?.unwrap_or(false);
+    if is_plain && requires_cert {
+        return Err(ConfigError::at(file, block.line, "tls_require_and_verify_client_cert contradicts tls_disable"));
+    }
     if !is_plain {
         let (Some(cert_file), Some(key_file)) = (cert_file, key_file) else {
             return Err(ConfigError::at(file, block.line, "listener needs tls_cert_file and tls_key_file, or tls_disable = true"));
@@ -161,22 +227,32 @@ pub fn read(config: &mut Config, file: &str, block: &Stanza) -> Result<Listener,
         };
         listener.tls = Some(Tls { cert_file: cert_file.into(), key_file: key_file.into(), suites, client_certs });
     }
-    for (name, redaction) in REDACTIONS {
-        listener.redactions.extend((fields.flag(name)? == Some(true)).then_some(redaction));
-    }
-    listener.proxy_protocol = restrictions::proxy_protocol(&mut fields, file, block.line, &mut config.warnings)?;
-    listener.shape = restrictions::shape_limits(&mut fields, &mut config.warnings)?;
+    listener.proxy_protocol = restrictions::proxy_protocol(fields, file, block.line, &mut config.warnings)?;
+    Ok(())
+}
+
+fn read_unix(file: &str, block: &Stanza, fields: &mut StanzaReader<'_>, listener: &mut Listener) -> Result<(), ConfigError> {
+    let path = fields.text("address")?;
+    listener.address =
+        path.ok_or_else(|| ConfigError::at(file, block.line, "listener \"unix\" needs the path of the socket in address"))?;
+    listener.socket = Some(SocketConfig::read(listener.address.clone().into(), fields)?);
+    fields.accept_true(&["tls_disable"]);
+    fields.refuse(TCP_RESTRICTIONS, "a Unix socket has neither TLS nor addresses, so restrict it with socket_mode")
+}
+
+fn read_telemetry(config: &mut Config, file: &str, block: &Stanza, listener: &mut Listener) -> Result<(), ConfigError> {
+    let mut fields = StanzaReader::of(file, block);
+    put(&mut listener.unauthenticated_metrics, fields.flag("unauthenticated_metrics_access")?);
+    listener.metrics_access = match (fields.flag("metrics_only")?, fields.flag("disallow_metrics")?) {
+        (Some(true), Some(true)) => return Err(ConfigError::at(file, block.line, "metrics_only contradicts disallow_metrics")),
+        (Some(true), _) => MetricsAccess::Only,
+        (_, Some(true)) => MetricsAccess::Denied,
+        _ => listener.metrics_access,
+    };
+    let path = |text: &str| (text.starts_with('/') && !text.contains('?')).then(|| text.to_owned());
+    set(&mut listener.metrics_path, fields.known_text("metrics_path", path, "a path such as /metrics")?);
     fields.finish(&mut config.warnings);
-    for inner in &block.blocks {
-        if inner.name == "telemetry" {
-            let mut fields = StanzaReader::of(file, inner);
-            put(&mut listener.unauthenticated_metrics, fields.flag("unauthenticated_metrics_access")?);
-            fields.finish(&mut config.warnings);
-        } else {
-            config.warnings.push(unknown(file, &inner.name, inner.line));
-        }
-    }
-    Ok(listener)
+    Ok(())
 }
 
 /// Reads `x_forwarded_for_*`. Clients without the header, or from addresses that may not send it, are rejected only if that is configured:

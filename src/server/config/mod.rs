@@ -4,6 +4,7 @@
 //! Later files override earlier ones, except for listeners and `initialize`, which are combined. Relative paths are relative to the working
 //! directory. Not here: applying the configuration (`node`).
 
+mod custom_headers;
 mod initialize;
 mod listener;
 mod lockout;
@@ -15,6 +16,8 @@ mod restrictions;
 mod sanitized;
 mod seal;
 mod storage;
+#[cfg(test)]
+mod vault_lists;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -27,7 +30,7 @@ pub use seal::ProcessIdentity;
 pub use seal::SealStanza;
 pub use storage::{StorageConfig, StorageKind};
 
-pub use coffer_config_file::{ConfigError, is_empty_folder};
+pub use coffer_config_file::{ConfigError, is_empty_folder, is_stream};
 
 use super::kubernetes_api::KubernetesApi;
 use super::memory::MemoryBudget;
@@ -36,6 +39,7 @@ use coffer_core::UnauthenticatedAccess;
 use coffer_core::node::seal::UnsealerSet;
 use coffer_core::node::seal::join::JoinTarget;
 use coffer_core::replication::OutageReturnConfig;
+use coffer_http::MetricsAccess;
 use coffer_types::Ttl;
 
 /// Keys with stanzas.
@@ -135,6 +139,8 @@ pub struct Config {
     pub unauthenticated_access: UnauthenticatedAccess,
     /// Setting `disable_performance_standby`.
     pub disable_performance_standby: bool,
+    /// Setting `disable_clustering`.
+    pub disable_clustering: bool,
     /// Setting `disable_linearizable_reads`.
     pub disable_linearizable_reads: bool,
     /// Setting `max_concurrent_requests`; zero for the default.
@@ -184,6 +190,7 @@ impl Default for Config {
             seals: UnsealerSet::default(),
             unauthenticated_access: UnauthenticatedAccess::default(),
             disable_performance_standby: false,
+            disable_clustering: false,
             disable_linearizable_reads: false,
             max_concurrent_requests: 0,
             memory_limit: None,
@@ -217,7 +224,38 @@ impl Config {
             }
         }
         read::environment(&mut config, env)?;
+        config.check_restrictions()?;
         Ok(config)
+    }
+
+    /// Rejects restrictions that other settings contradict, also at a reload.
+    fn check_restrictions(&self) -> Result<(), ConfigError> {
+        let open = self.unauthenticated_access;
+        let is_contradicted = |closed: UnauthenticatedAccess| closed.rekey && open.rekey || closed.generate_root && open.generate_root;
+        if self.listeners.iter().any(|listener| is_contradicted(listener.needs_token_for)) {
+            return Err(ConfigError::whole(
+                "enable_unauthenticated_access applies to all listeners, and contradicts disable_unauthed_rekey_endpoints or \
+                 disable_unauthed_generate_root_endpoints",
+            ));
+        }
+        let has_cluster_port = self.storage.as_ref().is_some_and(|storage| storage.kind == StorageKind::Raft)
+            || self.cluster_addr.is_some()
+            || self.listeners.iter().any(|listener| listener.cluster_address.is_some());
+        if self.disable_clustering && has_cluster_port {
+            return Err(ConfigError::whole("disable_clustering contradicts storage \"raft\", cluster_addr and cluster_address"));
+        }
+        Ok(())
+    }
+
+    /// Returns the position of the listener that other nodes and redirected clients use by default.
+    ///
+    /// # Errors
+    /// If no listener serves the API on TCP.
+    pub fn api_listener(&self) -> Result<usize, ConfigError> {
+        let serves_api = |listener: &Listener| listener.socket.is_none() && listener.metrics_access != MetricsAccess::Only;
+        self.listeners.iter().position(serves_api).ok_or_else(|| {
+            ConfigError::whole("at least one listener is required for the API: listener \"tcp\" { address = \"127.0.0.1:8200\" ... }")
+        })
     }
 
     /// Returns the maximum duration of a request to `listener`.
@@ -239,9 +277,7 @@ impl Config {
             let idle = self.idle_files.first().map(|file| format!(" ({file} has no settings: is it empty?)")).unwrap_or_default();
             return Err(ConfigError::whole(format!("a storage stanza is required: storage \"raft\" {{ path = \"...\" }}{idle}")));
         }
-        if self.listeners.is_empty() {
-            return Err(ConfigError::whole("at least one listener is required: listener \"tcp\" { address = \"127.0.0.1:8200\" ... }"));
-        }
+        self.api_listener()?;
         if !self.initialize.is_empty() && self.retry_join().iter().any(|target| !target.auto_join.is_empty()) {
             return Err(ConfigError::whole(
                 "initialize cannot be used with auto_join, which may miss nodes: list every node with leader_api_addr",

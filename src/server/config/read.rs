@@ -20,6 +20,7 @@ pub fn merge(config: &mut Config, file: &str, root: &Stanza) -> Result<(), Confi
     set(&mut config.site_addr, fields.address("site_addr")?);
     set(&mut config.cluster_name, fields.text("cluster_name")?);
     config.log.merge(&mut fields)?;
+    config.log.merge_rotation(&mut fields)?;
     set(&mut config.pid_file, fields.text("pid_file")?.map(PathBuf::from));
     set(&mut config.plugins.directory, fields.text("plugin_directory")?.filter(|path| !path.is_empty()).map(PathBuf::from));
     set(&mut config.plugins.tmpdir, fields.text("plugin_tmpdir")?.filter(|path| !path.is_empty()).map(PathBuf::from));
@@ -33,6 +34,8 @@ pub fn merge(config: &mut Config, file: &str, root: &Stanza) -> Result<(), Confi
         fields.ttl("default_max_request_duration")?.filter(|ttl| ttl.0 > 0).map(|ttl| ttl.duration()),
     );
     put(&mut config.disable_performance_standby, fields.flag("disable_performance_standby")?);
+    put(&mut config.disable_performance_standby, fields.flag("disable_standby_reads")?.filter(|flag| *flag));
+    put(&mut config.disable_clustering, fields.flag("disable_clustering")?);
     put(&mut config.disable_linearizable_reads, fields.flag("disable_linearizable_reads")?);
     put(&mut config.max_concurrent_requests, fields.number("max_concurrent_requests")?);
     set(&mut config.memory_limit, memory_limit(&mut fields, file, root)?);
@@ -43,8 +46,7 @@ pub fn merge(config: &mut Config, file: &str, root: &Stanza) -> Result<(), Confi
             _ => config.warnings.push(format!("{file}: enable_unauthenticated_access accepts generate-root and rekey, not {name:?}")),
         }
     }
-    // Contains only keys without consequences. Settings such as log rotation or additional headers must cause a warning.
-    fields.accept(&["disable_mlock", "disable_cache", "cache_size", "disable_sealwrap", "disable_indexing", "license_path"]);
+    fields.accept_true(&["disable_mlock", "disable_sealwrap"]);
     fields.finish(&mut config.warnings);
     for item in &root.unparsed {
         match &item.keys[..] {
@@ -134,12 +136,12 @@ fn telemetry(config: &mut Config, file: &str, block: &Stanza) -> Result<(), Conf
     if let Some(retention) = fields.ttl("prometheus_retention_time")? {
         config.has_metrics = retention.0 > 0;
     }
-    // Vault's `none` stops the counts. Here the default applies, because alerts depend on the counts of leases.
     if block.fields.iter().any(|field| field.name == "usage_gauge_period" && field.value == "none") {
         fields.accept(&["usage_gauge_period"]);
+        config.warnings.push(format!("{file}: usage_gauge_period = \"none\" has no effect: alerts depend on the counts"));
     }
     set(&mut config.usage_gauge_period, fields.ttl("usage_gauge_period")?.filter(|ttl| ttl.0 > 0).map(|ttl| ttl.duration()));
-    fields.accept(&["disable_hostname", "maximum_gauge_cardinality"]);
+    fields.accept_true(&["disable_hostname"]);
     fields.finish(&mut config.warnings);
     Ok(())
 }
@@ -157,7 +159,6 @@ fn replication(config: &mut Config, file: &str, block: &Stanza) -> Result<(), Co
     put(&mut replication.kept_snapshots_max_age, fields.ttl("kept_snapshots_max_age")?);
     // Zero is invalid: `skip_snapshot` disables the snapshot.
     put(&mut replication.kept_snapshots_max_count, fields.number("kept_snapshots_max_count")?.map(|count| count.max(1)));
-    fields.accept(&["logshipper_buffer_length", "resolver_discover_servers"]);
     fields.finish(&mut config.warnings);
     Ok(())
 }
@@ -170,6 +171,48 @@ fn writes_after_timeout(word: &str) -> Option<bool> {
         _ => None,
     }
 }
+
+/// Vault's variables that restrict something, each with a remedy.
+const REFUSED_VARIABLES: [(&str, &str); 4] = [
+    ("VAULT_DISABLE_LOCAL_AUTH_MOUNT_ENTITIES", "logins at local mounts have entities"),
+    ("VAULT_DISABLE_PUBLIC_ACME", "set eab_policy=always-required in config/acme of each PKI mount"),
+    ("VAULT_ENABLE_FILE_PERMISSIONS_CHECK", "check the owner and mode of the configuration and the plugins before the start"),
+    ("VAULT_LEGACY_EXACT_MATCHING_ON_LIST", "write the rules for listings with a final slash"),
+];
+
+/// Vault's variables that tune or relax something that Coffer doesn't have.
+const HARMLESS_VARIABLES: &[&str] = &[
+    "VAULT_ALLOW_PENDING_REMOVAL_DUPLICATE_HCL_ATTRIBUTES",
+    "VAULT_ALLOW_PENDING_REMOVAL_MOUNTS",
+    "VAULT_CLUSTER_TLS_SESSION_LOG_LEVEL",
+    "VAULT_DISABLE_ACTIVITY_LOG",
+    "VAULT_DISABLE_CERT_COUNT",
+    "VAULT_DISABLE_KV_GAUGE",
+    "VAULT_DISABLE_MLOCK",
+    "VAULT_DISABLE_PKI_CONSTRAINTS_VERIFICATION",
+    "VAULT_DISABLE_RSA_DRBG",
+    "VAULT_ENCRYPTION_COUNT_PERSIST_TIMEOUT",
+    "VAULT_EXPERIMENTS",
+    "VAULT_GRPC_LOGGING",
+    "VAULT_GRPC_MAX_STREAMS",
+    "VAULT_LEASE_REVOCATION_WORKERS",
+    "VAULT_LICENSE",
+    "VAULT_LICENSE_PATH",
+    "VAULT_PLUGIN_MULTIPLEXING_OPT_OUT",
+    "VAULT_PLUGIN_USE_LEGACY_ENV_LAYERING",
+    "VAULT_POSTUNSEAL_FUNC_CONCURRENCY",
+    "VAULT_RAFT_AUTOPILOT_DISABLE",
+    "VAULT_RAFT_DISABLE_MAP_POPULATE",
+    "VAULT_RAFT_FREELIST_SYNC",
+    "VAULT_RAFT_FREELIST_TYPE",
+    "VAULT_RAFT_INITIAL_MMAP_SIZE",
+    "VAULT_RAFT_MAX_BATCH_ENTRIES",
+    "VAULT_RAFT_MAX_BATCH_SIZE_BYTES",
+    "VAULT_ROLLBACK_WORKERS",
+    "VAULT_SKIP_LOGGING_LEASE_EXPIRATIONS",
+    "VAULT_STACKTRACE_FILE_PATH",
+    "VAULT_STACKTRACE_WRITE_TO_FILE",
+];
 
 /// Overrides settings of files with those of the environment.
 ///
@@ -187,6 +230,12 @@ pub fn environment(config: &mut Config, env: &dyn Fn(&str) -> Option<String>) ->
         let filled = env(name).map(|text| fill_address(&text)).transpose();
         filled.map_err(|why| ConfigError::whole(format!("{name}: {why}")))
     };
+    for (name, remedy) in REFUSED_VARIABLES {
+        if env(name).is_some_and(|value| parse_lenient_bool(&value) != Some(false)) {
+            return Err(ConfigError::whole(format!("{name} is not supported: {remedy}")));
+        }
+    }
+    config.warnings.extend(HARMLESS_VARIABLES.iter().filter(|name| env(name).is_some()).map(|name| format!("{name} has no effect")));
     for name in ["VAULT_ADVERTISE_ADDR", "VAULT_REDIRECT_ADDR", "VAULT_API_ADDR"] {
         set(&mut config.api_addr, address(name)?);
     }
@@ -198,6 +247,8 @@ pub fn environment(config: &mut Config, env: &dyn Fn(&str) -> Option<String>) ->
     if let Some(format) = env("VAULT_LOG_FORMAT") {
         config.log.set_format("VAULT_LOG_FORMAT", &format)?;
     }
+    set(&mut config.log.file, env("VAULT_LOG_FILE").map(PathBuf::from));
+    set(&mut config.plugins.tmpdir, env("VAULT_PLUGIN_TMPDIR").map(PathBuf::from));
     set(&mut config.user_lockout.is_disabled, flag("VAULT_DISABLE_USER_LOCKOUT")?);
     put(&mut config.ui, flag("VAULT_UI")?);
     config.kubernetes = KubernetesApi::of_pod(&env);
@@ -206,6 +257,7 @@ pub fn environment(config: &mut Config, env: &dyn Fn(&str) -> Option<String>) ->
     }
     if let Some(storage) = config.storage.as_mut().filter(|storage| storage.kind == StorageKind::Raft) {
         set(&mut storage.node_id, env("VAULT_RAFT_NODE_ID"));
+        put(&mut storage.joins_without_vote, flag("VAULT_RAFT_RETRY_JOIN_AS_NON_VOTER")?);
         put(&mut storage.path, env("VAULT_RAFT_PATH").map(PathBuf::from));
         if storage.path.as_os_str().is_empty() {
             return Err(ConfigError::whole("storage \"raft\" needs a path, in the configuration or in VAULT_RAFT_PATH"));
@@ -296,7 +348,7 @@ frobnicate = 1
     fn settings_without_effect_cause_a_warning() {
         let config = read(
             r#"
-log_rotate_bytes = 1048576
+cache_size = 1048576
 enable_response_header_hostname = true
 disable_mlock = true
 listener "tcp" {
@@ -307,8 +359,7 @@ listener "tcp" {
 "#,
         );
         let warnings = config.unwrap().warnings;
-        let expected =
-            ["field log_rotate_bytes", "field enable_response_header_hostname", "the limit is 33554432 bytes", "can only be lowered"];
+        let expected = ["field cache_size", "field enable_response_header_hostname", "the limit is 33554432 bytes", "can only be lowered"];
         assert_eq!(warnings.len(), expected.len(), "{warnings:?}");
         assert!(warnings.iter().zip(expected).all(|(warning, part)| warning.contains(part)), "{warnings:?}");
     }
@@ -328,7 +379,10 @@ listener "tcp" {
         check("listener \"tcp\" { tls_disable = true }", "a storage stanza is required");
         check("listener \"tcp\" { }", "c.hcl:1: listener needs tls_cert_file");
         check("replication { outage_unheard = \"maybe\" }", "outage_unheard must be write or refuse");
-        check("listener \"unix\" { }", "only \"tcp\" is");
+        check("listener \"udp\" { }", "\"tcp\" and \"unix\" are");
+        check("listener \"unix\" { }", "needs the path of the socket");
+        check("listener \"unix\" { address = \"s\" socket_mode = \"rw\" }", "socket_mode must be an octal mode");
+        check("storage \"inmem\" { }\nlistener \"unix\" { address = \"s\" }", "at least one listener is required for the API");
         check("seal \"kmip\" { }", "seal \"kmip\" is not supported");
         check("service_registration \"etcd\" { }", "service_registration \"etcd\" is not supported");
         check(

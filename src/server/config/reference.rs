@@ -8,7 +8,11 @@ pub const STANZAS: &[StanzaKeys] = &[
         title: "",
         help: "Addresses may contain templates of go-sockaddr, such as `http://{{ GetPrivateIP }}:8200`.",
         keys: &[
-            key("api_addr", "", "URL of this node's API for clients and standbys. Default: the first listener. `VAULT_API_ADDR`"),
+            key(
+                "api_addr",
+                "",
+                "URL of this node's API for clients and standbys. Default: the first TCP listener that serves the API. `VAULT_API_ADDR`",
+            ),
             key(
                 "cluster_addr",
                 "",
@@ -25,7 +29,14 @@ pub const STANZAS: &[StanzaKeys] = &[
             key("default_max_request_duration", "90s", "Default of a listener's `max_request_duration`"),
             key("log_level", "info", "`trace`, `debug`, `info`, `warn` or `error`. Reloaded on SIGHUP. `VAULT_LOG_LEVEL`, `-log-level`"),
             key("log_format", "standard", "`standard` or `json`. `VAULT_LOG_FORMAT`, `-log-format`"),
-            key("log_file", "", "File that receives a copy of standard error. Reopened on SIGHUP. `VAULT_LOG_FILE`, `-log-file`"),
+            key(
+                "log_file",
+                "",
+                "File that receives a copy of standard error, or a folder for `vault.log`. Reopened on SIGHUP. `VAULT_LOG_FILE`, `-log-file`",
+            ),
+            key("log_rotate_bytes", "0", "Size at which `log_file` is renamed to `NAME-TIME.log`. 0: no limit. `-log-rotate-bytes`"),
+            key("log_rotate_duration", "0", "Time after which it is renamed. 0: no limit. `-log-rotate-duration`"),
+            key("log_rotate_max_files", "0", "Number of renamed files to keep. 0: all, -1: none. `-log-rotate-max-files`"),
             key("pid_file", "", "File for the process id"),
             key("ui", "true", "Serves the web interface at `/ui/`. `VAULT_UI`"),
             key(
@@ -39,12 +50,18 @@ pub const STANZAS: &[StanzaKeys] = &[
                 "Namespaces besides root that may use the server's [cloud identity](../tasks/cloud-identity.md), such as `[\"team\", \"team/*\"]`",
             ),
             key("plugin_directory", "", "Folder with the binaries of [external plugins](../tasks/plugins.md). Without it, none runs"),
-            key("plugin_tmpdir", "", "Folder for the sockets of plugins, with a short path. Default: `TMPDIR`, or `/tmp`"),
+            key(
+                "plugin_tmpdir",
+                "",
+                "Folder for the sockets of plugins, with a short path. Default: `TMPDIR`, or `/tmp`. `VAULT_PLUGIN_TMPDIR`",
+            ),
             key(
                 "disable_performance_standby",
                 "false",
                 "Forwards all requests to the active node while this node is a standby, reads included",
             ),
+            key("disable_standby_reads", "false", "OpenBao's name of `disable_performance_standby`"),
+            key("disable_clustering", "false", "Rejects settings that open a cluster port to other machines, such as `storage \"raft\"`"),
             key(
                 "max_concurrent_requests",
                 "0",
@@ -123,12 +140,34 @@ pub const STANZAS: &[StanzaKeys] = &[
             key("redact_version", "false", "Hides the version and the build date there"),
             key("disable_replication_status_endpoints", "false", "Responds with 404 if those clients request the status of replication"),
             key("x_forwarded_for_client_cert_header_decoders", "", "Steps that decode the header: `URL`, `BASE64`, `DER` (from PEM)"),
+            key(
+                "custom_response_headers",
+                "",
+                "Headers of responses, for `default`, a class such as `4xx`, or one status: `{ \"default\" = { \"Pragma\" = [\"no-cache\"] } }`. The most specific one applies, and replaces the server's own",
+            ),
+            key("disable_unauthed_rekey_endpoints", "false", "Rejects a configuration with `rekey` in `enable_unauthenticated_access`"),
+            key("disable_unauthed_generate_root_endpoints", "false", "The same for `generate-root`"),
+        ],
+    },
+    StanzaKeys {
+        title: "listener \"unix\"",
+        help: "Plain HTTP on a Unix socket, in addition to a TCP listener. Has the keys of that listener, except those for TLS and load balancers. Its clients have no address, so credentials that are bound to CIDR blocks don't work.",
+        keys: &[
+            key("address", "", "Path of the socket. Required. Clients use `VAULT_ADDR=unix://PATH`"),
+            key("socket_mode", "700", "Permissions of the socket, in octal"),
+            key("socket_user", "", "Name or id of its owner"),
+            key("socket_group", "", "Name or id of its group"),
         ],
     },
     StanzaKeys {
         title: "listener \"tcp\" / telemetry",
         help: "",
-        keys: &[key("unauthenticated_metrics_access", "false", "Serves `sys/metrics` without a token")],
+        keys: &[
+            key("unauthenticated_metrics_access", "false", "Serves `sys/metrics` without a token"),
+            key("metrics_only", "false", "Serves only `sys/metrics`. Other paths get 404, health checks too"),
+            key("disallow_metrics", "false", "Responds to `sys/metrics` with 403"),
+            key("metrics_path", "", "A further path of `sys/metrics`, such as `/metrics`"),
+        ],
     },
     StanzaKeys {
         title: "storage \"raft\"",
@@ -136,7 +175,12 @@ pub const STANZAS: &[StanzaKeys] = &[
         keys: &[
             key("path", "", "Data folder. Required. `VAULT_RAFT_PATH`"),
             key("node_id", "", "Name of the node. Default: generated. `VAULT_RAFT_NODE_ID`"),
-            key("retry_join_as_non_voter", "false", "Joins the cluster as a learner, which replicates and does not vote"),
+            key(
+                "retry_join_as_non_voter",
+                "false",
+                "Joins the cluster as a learner, which replicates and does not vote. `VAULT_RAFT_RETRY_JOIN_AS_NON_VOTER`",
+            ),
+            key("disable_clustering", "false", "As at the top level, for `file` and `inmem`"),
             key("performance_multiplier", "1", "Multiplies heartbeat and election timeouts, for slow networks. At most 10"),
             key(
                 "lease_reads",
@@ -397,6 +441,7 @@ fn every_key_is_declared() {
         kms_library "pkcs11" { name = "hsm" library = "libhsm.so" }
 listener "tcp" { tls_disable = true
   telemetry { } }
+listener "unix" { address = "s" }
 storage "raft" { path = "/d"
   retry_join { leader_api_addr = "http://a" } }
 seal "transit" { }
@@ -413,7 +458,7 @@ service_registration "consul" { }
 service_registration "kubernetes" { }
 telemetry { }
 "#;
-    coffer_config_file::reference::check(STANZAS, &[], || {
+    coffer_config_file::reference::check(STANZAS, &["tls_ca_path"], || {
         let root = coffer_config_file::parse_except("c.hcl", text, &super::SHAPE, super::UNPARSED).unwrap();
         super::read::merge(&mut super::Config::default(), "c.hcl", &root).unwrap();
     });

@@ -80,6 +80,9 @@ fn consul(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Opti
         address: fields.string_or_empty("service_address")?,
         check_timeout: Duration::from_secs(check_timeout.0),
     };
+    if block.fields.iter().any(|field| field.name == "tls_min_version" && field.value == "tls13") {
+        return Err(invalid("tls_min_version = \"tls13\" is not supported: set it in Consul's agent".to_owned()));
+    }
     let is_off = fields.flag("disable_registration")?.unwrap_or(false);
     fields.finish(warnings);
     // Consul's web page uses this to identify the service.

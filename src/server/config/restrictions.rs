@@ -1,7 +1,8 @@
-//! Keys of a listener that exclude clients or requests: the PROXY protocol, and limits for JSON.
+//! Keys of a listener that exclude clients or requests: the PROXY protocol, limits for JSON, and endpoints without a token.
 
 use super::ConfigError;
 use coffer_config_file::StanzaReader;
+use coffer_core::UnauthenticatedAccess;
 use coffer_http::{ProxyProtocol, ShapeLimits};
 use coffer_types::Cidr;
 
@@ -32,6 +33,9 @@ pub fn proxy_protocol(
 }
 
 pub fn shape_limits(fields: &mut StanzaReader<'_>, warnings: &mut Vec<String>) -> Result<ShapeLimits, ConfigError> {
+    // OpenBao's limits, with their defaults.
+    fields.refuse_below("max_request_json_memory", 34_078_720, "lower max_request_size")?;
+    fields.refuse_below("max_request_json_strings", 1000, "lower max_json_token")?;
     let mut limits = ShapeLimits::default();
     for (name, limit) in [
         ("max_json_depth", &mut limits.depth),
@@ -48,4 +52,19 @@ pub fn shape_limits(fields: &mut StanzaReader<'_>, warnings: &mut Vec<String>) -
         }
     }
     Ok(limits)
+}
+
+/// Reads OpenBao's `disable_unauthed_*_endpoints`.
+pub fn needs_token_for(fields: &mut StanzaReader<'_>, warnings: &mut Vec<String>) -> Result<UnauthenticatedAccess, ConfigError> {
+    let mut is_disabled = |name: &str| {
+        let flag = fields.flag(name)?;
+        if flag == Some(false) {
+            warnings.push(format!("{name} = false has no effect: use enable_unauthenticated_access"));
+        }
+        Ok::<_, ConfigError>(flag == Some(true))
+    };
+    Ok(UnauthenticatedAccess {
+        generate_root: is_disabled("disable_unauthed_generate_root_endpoints")?,
+        rekey: is_disabled("disable_unauthed_rekey_endpoints")?,
+    })
 }

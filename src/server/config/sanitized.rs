@@ -12,7 +12,7 @@ impl Config {
             .listeners
             .iter()
             .map(|listener| {
-                json!({"type": "tcp", "config": {
+                json!({"type": listener.kind(), "config": {
                     "address": listener.address,
                     "cluster_address": listener.cluster_address,
                     "tls_disable": listener.tls.is_none(),

@@ -79,11 +79,11 @@ pub fn read(config: &mut Config, file: &str, block: &Stanza) -> Result<StorageCo
     };
     let mut fields = StanzaReader::of(file, block);
     let path = fields.text("path")?.map(PathBuf::from).unwrap_or_default();
+    config.disable_clustering |= fields.flag("disable_clustering")?.unwrap_or(false);
     if kind != StorageKind::Raft {
         if kind == StorageKind::File && path.as_os_str().is_empty() {
             return Err(ConfigError::at(file, block.line, "storage \"file\" needs a path"));
         }
-        fields.accept(&["max_parallel"]);
         fields.finish(&mut config.warnings);
         return Ok(StorageConfig::new(kind, path));
     }
@@ -99,15 +99,7 @@ pub fn read(config: &mut Config, file: &str, block: &Stanza) -> Result<StorageCo
     if storage.performance_multiplier > 10 {
         return Err(ConfigError::at(file, block.line, "performance_multiplier must be at most 10"));
     }
-    fields.accept(&[
-        "max_entry_size",
-        "snapshot_interval",
-        "autopilot_reconcile_interval",
-        "autopilot_update_interval",
-        "raft_wal",
-        "raft_log_verifier_enabled",
-        "raft_log_verification_interval",
-    ]);
+    fields.refuse_below("max_entry_size", 1024 * 1024, "lower max_request_size in each listener")?;
     fields.finish(&mut config.warnings);
     for inner in &block.blocks {
         if inner.name == "retry_join" {

@@ -46,8 +46,6 @@ const TYPES: &[SealType] = &[
 ];
 /// Keys with the values `true` and `false`.
 const FLAGS: &[&str] = &["tls_skip_verify", "disable_renewal", "auth_type_api_key", "generate_key"];
-/// Vault's keys without an effect here.
-const IGNORED: &[&str] = &["key_id_prefix", "management_endpoint"];
 
 fn seal_type(name: &str) -> Result<&'static SealType, String> {
     let known = || TYPES.iter().map(|known| format!("{:?}", known.name)).collect::<Vec<_>>().join(", ");
@@ -92,7 +90,7 @@ pub fn read(config: &mut Config, file: &str, block: &Stanza) -> Result<SealStanz
         return Err(ConfigError::at(file, block.line, format!("the name of a seal cannot contain a comma: {name:?}")));
     }
     let priority = fields.number("priority")?;
-    fields.accept(IGNORED);
+    fields.refuse(&["tls_ca_path"], "put the authorities into one file, and name it in tls_ca_cert")?;
     fields.finish(&mut config.warnings);
     Ok(SealStanza { kind: block.label.clone(), name, priority, position: (file.to_owned(), block.line), is_disabled, texts })
 }
