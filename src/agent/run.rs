@@ -70,12 +70,17 @@ pub async fn run(setup: Setup, reload: impl Fn() -> Option<(Config, Plan)>) -> R
     if !bound.is_empty() {
         serve(&mut parts, &config, &connection, bound, sessions, doubts, &stop)?;
     }
+    let notify_socket = std::env::var("NOTIFY_SOCKET").ok().filter(|socket| !socket.is_empty());
+    let notify = |state| telemetry::notify_systemd(notify_socket.as_deref(), state);
+    // Before the login: systemd would stop an agent that waits for its server.
+    notify("READY=1");
     let ended = loop {
         tokio::select! {
             _ = terminate.recv() => break Ok(0),
             _ = interrupt.recv() => break Ok(0),
             _ = hangup.recv() => {
                 tracing::info!("reloading the configuration");
+                notify("RELOADING=1");
                 for identity in &identities {
                     if let Err(reason) = identity.reload() {
                         tracing::error!(reason, "failed to reload the certificate, keeping the old one");
@@ -87,6 +92,7 @@ pub async fn run(setup: Setup, reload: impl Fn() -> Option<(Config, Plan)>) -> R
                     }
                     plans.send_replace(Arc::new(plan));
                 }
+                notify("READY=1");
             }
             () = stop.cancelled() => break Ok(0),
             Some(ended) = parts.join_next() => match ended {
@@ -103,6 +109,7 @@ pub async fn run(setup: Setup, reload: impl Fn() -> Option<(Config, Plan)>) -> R
             },
         }
     };
+    notify("STOPPING=1");
     stop.cancel();
     // The supervised process and open requests may finish. Tasks that only wait are dropped.
     let patience = supervisor::PATIENCE + Duration::from_secs(1);

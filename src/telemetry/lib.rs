@@ -12,6 +12,7 @@ mod logs;
 mod metrics;
 mod monitor;
 mod process;
+mod systemd;
 
 pub use catalogue::metric_tables;
 pub use catalogue::{Metric, all_metrics, register_server_metrics};
@@ -23,3 +24,4 @@ pub use log_rate_limit::LogRateLimit;
 pub use logs::{Level, LogOptions, Logs, LogsError, UnknownLogger, log_levels, override_log_level, reset_log_level};
 pub use metrics::{export as export_metrics, format as metrics_format, install as install_metrics, millis};
 pub use monitor::{LogMonitor, MonitorError};
+pub use systemd::notify_systemd;
