@@ -1,8 +1,11 @@
 //! Supervises a process with secrets in its environment: starts it once all are available, and restarts it when one changes. The agent exits
 //! with the code of the process.
 
+use std::fs::OpenOptions;
+use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::process::ExitStatusExt;
-use std::process::ExitStatus;
+use std::path::Path;
+use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
@@ -43,8 +46,15 @@ pub async fn run(exec: Exec, mut variables: watch::Receiver<Option<Variables>>, 
 
 fn start(exec: &Exec, variables: &Variables) -> Result<Child, String> {
     let (program, arguments) = exec.words.split_first().ok_or("exec has no command")?;
-    let child = Command::new(program).args(arguments).envs(variables).kill_on_drop(true).spawn();
+    let (stdout, stderr) = (output(exec.stdout.as_deref())?, output(exec.stderr.as_deref())?);
+    let child = Command::new(program).args(arguments).envs(variables).stdout(stdout).stderr(stderr).kill_on_drop(true).spawn();
     child.map_err(|error| format!("cannot start {program}: {error}"))
+}
+
+fn output(path: Option<&Path>) -> Result<Stdio, String> {
+    let Some(path) = path else { return Ok(Stdio::inherit()) };
+    let file = OpenOptions::new().append(true).create(true).mode(0o644).open(path);
+    file.map(Stdio::from).map_err(|error| format!("cannot open {}: {error}", path.display()))
 }
 
 /// Stops a process: sends the signal, and kills it at the time limit.
@@ -77,8 +87,14 @@ mod tests {
     async fn a_process_is_restarted_and_its_exit_code_is_returned() {
         let folder = tempfile::tempdir().unwrap();
         let log = folder.path().join("log");
-        let script = format!("echo $SECRET >> {}; [ $SECRET = c ] && exit 7; exec sleep 60", log.display());
-        let exec = Exec { words: vec!["/bin/sh".into(), "-c".into(), script], restarts: true, stop_signal: Signal::SIGTERM };
+        let script = "echo $SECRET; [ $SECRET = c ] && exit 7; exec sleep 60".to_owned();
+        let exec = Exec {
+            words: vec!["/bin/sh".into(), "-c".into(), script],
+            restarts: true,
+            stop_signal: Signal::SIGTERM,
+            stdout: Some(log.clone()),
+            stderr: None,
+        };
         let (sender, receiver) = watch::channel(None);
         let running = tokio::spawn(run(exec, receiver, CancellationToken::new()));
         let mut seen = String::new();

@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value};
 
+use super::functions::sprig::collections::changes_its_map;
 use super::functions::{Callee, is_true, show, text};
 use super::parser::{Branch, Command, DEPTH_MAX, Node, Operand, Pipeline, Program};
 use super::{Host, Limits, SourceLocation, TemplateError};
@@ -173,6 +174,7 @@ impl<'r> Run<'r> {
 
     fn pipeline(&mut self, pipe: &'r Pipeline, dot: &Value) -> Result<Value, TemplateError> {
         let value = self.value_of(pipe, dot)?;
+        self.check_discarded_change(pipe)?;
         for name in &pipe.variables {
             self.set(name, value.clone(), pipe.declares);
         }
@@ -247,9 +249,37 @@ impl<'r> Run<'r> {
                 let mut args = self.values(arguments, dot)?;
                 args.extend(last);
                 self.step(location, args.iter().map(size).sum())?;
-                function.call(&mut *self.host, &args).map_err(|why| TemplateError::at(location, format!("{}: {why}", function.name)))
+                let result = function.call(&mut *self.host, &args);
+                let value = result.map_err(|why| TemplateError::at(location, format!("{}: {why}", function.name)))?;
+                if changes_its_map(function)
+                    && let Some(map) = arguments.first().and_then(|operand| self.storage_of(operand))
+                {
+                    map.clone_from(&value);
+                }
+                Ok(value)
             }
         }
+    }
+
+    /// Returns the variable that an operand names, or its field.
+    fn storage_of(&mut self, operand: &Operand) -> Option<&mut Value> {
+        match operand {
+            Operand::Variable(_, name) => self.variables.iter_mut().rev().find(|(variable, _)| variable == name).map(|(_, value)| value),
+            Operand::Fields(_, of, names) => names.iter().try_fold(self.storage_of(of)?, |value, name| value.get_mut(name)),
+            _ => None,
+        }
+    }
+
+    /// Rejects `$_ := set .Map …`. Values are copies, so the change would be lost.
+    fn check_discarded_change(&mut self, pipe: &Pipeline) -> Result<(), TemplateError> {
+        if pipe.variables == ["$_"]
+            && let Some(Command { location, first: Operand::Function(_, Callee::Function(function)), arguments }) = pipe.commands.last()
+            && changes_its_map(function)
+            && arguments.first().and_then(|operand| self.storage_of(operand)).is_none()
+        {
+            return Err(TemplateError::at(*location, format!("{}: can change only a map in a variable, such as $map", function.name)));
+        }
+        Ok(())
     }
 
     fn operand(&mut self, operand: &'r Operand, dot: &Value) -> Result<Value, TemplateError> {

@@ -133,6 +133,11 @@ impl Template {
         Ok(Self { program, limits })
     }
 
+    /// Returns the names of the functions that the template calls. Those of sprig begin with `sprig_`, however they are written.
+    pub fn functions(&self) -> impl Iterator<Item = &str> {
+        self.program.functions.iter().map(String::as_str)
+    }
+
     /// Renders the template with `data` as its dot. A missing key is `<no value>`, or an error.
     ///
     /// # Errors

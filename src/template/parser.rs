@@ -1,6 +1,6 @@
 //! Parser: builds the syntax tree from tokens. Unknown functions and variables are errors here, before any request to a server.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use serde_json::Value;
 
@@ -18,6 +18,8 @@ pub struct Program {
     pub body: Vec<Node>,
     /// Bodies of `define` and `block`, by name.
     pub defined: HashMap<String, Vec<Node>>,
+    /// Names of the functions that the template calls.
+    pub functions: BTreeSet<String>,
 }
 
 /// A node of the syntax tree.
@@ -93,11 +95,18 @@ pub enum Operand {
 
 /// Parses the parts of a template.
 pub fn parse(parts: Vec<TemplatePart>, dialect: &'static Dialect) -> Result<Program, TemplateError> {
-    let mut parser =
-        Parser { parts: parts.into_iter(), dialect, defined: HashMap::new(), variables: vec!["$".to_owned()], depth: 0, loops: 0 };
+    let mut parser = Parser {
+        parts: parts.into_iter(),
+        dialect,
+        defined: HashMap::new(),
+        functions: BTreeSet::new(),
+        variables: vec!["$".to_owned()],
+        depth: 0,
+        loops: 0,
+    };
     let (body, end) = parser.body(None)?;
     match end {
-        BlockEnd::Text => Ok(Program { body, defined: parser.defined }),
+        BlockEnd::Text => Ok(Program { body, defined: parser.defined, functions: parser.functions }),
         BlockEnd::Closed(location) => Err(TemplateError::at(location, "unexpected {{end}}")),
         BlockEnd::Else(location, _) => Err(TemplateError::at(location, "unexpected {{else}}")),
     }
@@ -107,6 +116,7 @@ struct Parser {
     parts: std::vec::IntoIter<TemplatePart>,
     dialect: &'static Dialect,
     defined: HashMap<String, Vec<Node>>,
+    functions: BTreeSet<String>,
     /// Variables in scope.
     variables: Vec<String>,
     depth: usize,
@@ -350,7 +360,8 @@ impl Parser {
             Kind::Variable(name) if self.variables.contains(&name) => Operand::Variable(location, name),
             Kind::Variable(name) => return Err(TemplateError::at(location, format!("undefined variable {name:?}"))),
             Kind::Word(name) => {
-                let callee = functions::find(self.dialect, &name).map_err(|why| TemplateError::at(location, why))?;
+                let (callee, name) = functions::find(self.dialect, &name).map_err(|why| TemplateError::at(location, why))?;
+                self.functions.insert(name);
                 Operand::Function(location, callee)
             }
             Kind::Open => {

@@ -23,6 +23,8 @@ pub struct TemplateConfig {
     pub delimiters: Delimiters,
     /// Whether a missing key is an error.
     pub fails_on_missing_key: bool,
+    /// Patterns of functions that the template must not call.
+    pub denied_functions: Vec<String>,
     /// Destination of the output.
     pub output: Output,
 }
@@ -95,6 +97,10 @@ pub struct Exec {
     pub restarts: bool,
     /// Signal that stops the process.
     pub stop_signal: Signal,
+    /// File for the standard output. Unset: that of the agent.
+    pub stdout: Option<PathBuf>,
+    /// File for the standard error. Unset: that of the agent.
+    pub stderr: Option<PathBuf>,
 }
 
 /// Reads `template` or `env_template`.
@@ -113,10 +119,7 @@ pub fn read(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Te
         right: fields.text("right_delimiter")?.unwrap_or(standard.right),
     };
     let fails_on_missing_key = fields.flag("error_on_missing_key")?.unwrap_or(false);
-    // An error: ignoring the field would allow the denied functions.
-    if let Some(field) = fields.any("function_denylist").or_else(|| fields.any("function_blacklist")) {
-        return Err(ConfigError::at(file, field.line, format!("{} is not supported", field.name)));
-    }
+    let denied_functions = [fields.texts("function_denylist")?, fields.texts("function_blacklist")?].concat();
     if let Some(field) = block.fields.iter().find(|field| field.name == "error_fatal")
         && fields.flag("error_fatal")? == Some(false)
     {
@@ -143,10 +146,10 @@ pub fn read(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Te
         }
     };
     fields.finish(warnings);
-    for inner in block.blocks.iter().filter(|inner| inner.name != "exec") {
+    for inner in block.blocks.iter().filter(|inner| inner.name != "exec" || block.name == "env_template") {
         warnings.push(unknown(file, &inner.name, inner.line));
     }
-    Ok(TemplateConfig { source, delimiters, fails_on_missing_key, output })
+    Ok(TemplateConfig { source, delimiters, fails_on_missing_key, denied_functions, output })
 }
 
 /// `exec { command timeout }`, or the older `command` and `command_timeout`.
@@ -240,6 +243,8 @@ pub fn exec(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Ex
         words,
         restarts: fields.known_text("restart_on_secret_changes", restarts, "always or never")?.unwrap_or(true),
         stop_signal: fields.known_text("restart_stop_signal", signal, "the name of a signal, such as SIGTERM")?.unwrap_or(Signal::SIGTERM),
+        stdout: fields.text("child_process_stdout")?.map(PathBuf::from),
+        stderr: fields.text("child_process_stderr")?.map(PathBuf::from),
     };
     refuse_env(&mut fields, file, block)?;
     fields.finish(warnings);

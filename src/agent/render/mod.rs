@@ -6,13 +6,16 @@
 mod certificate;
 mod changes;
 mod command;
+#[cfg(test)]
+mod function_tests;
 mod functions;
 mod reading;
+mod reuse;
 mod secrets;
 #[cfg(test)]
 mod template_tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -27,7 +30,8 @@ pub use self::secrets::SavedLease;
 
 use self::changes::{Change, Subscription};
 use self::reading::{ExtraFile, TemplateSources};
-use self::secrets::Secrets;
+use self::reuse::{Reuse, Trial};
+use self::secrets::{SecretQuery, Secrets};
 use super::auth::{Session, TokenRejectionNotifier, TokenWatch, until};
 use super::config::{Command, Config, Output, Rendering, Source, TemplateConfig};
 use super::file::Owner;
@@ -37,6 +41,7 @@ use super::{blocking, file};
 use coffer_cli::{Client, Connection};
 use coffer_config_file::read_text;
 use coffer_template::Template;
+use coffer_types::{Clock, SystemClock};
 
 /// Shortest pause between two rounds after changes, so that a burst of writes runs a command once.
 const CHANGE_PAUSE: Duration = Duration::from_millis(500);
@@ -75,6 +80,9 @@ impl Plan {
             };
             let template =
                 Template::parse(&text, &stanza.delimiters, &functions::DIALECT).map_err(|parse_error| format!("{origin}:{parse_error}"))?;
+            if let Some(name) = functions::first_denied(&template, &stanza.denied_functions) {
+                return Err(format!("{origin}: function {name:?} is disabled by function_denylist"));
+            }
             Ok::<_, String>(ParsedTemplate { template, origin, stanza: stanza.clone() })
         };
         Ok(Self { templates: config.templates.iter().map(ready).collect::<Result<_, _>>()?, rendering: config.rendering.clone() })
@@ -236,29 +244,60 @@ async fn changed(sessions: &mut TokenWatch) {
 fn render_all(plan: &Plan, secrets: &mut Secrets) -> RenderPass {
     let mut round = RenderPass::default();
     secrets.begin(&plan.rendering);
+    let mut reuse = reusable_certificates(plan, secrets);
     for ready in &plan.templates {
-        let text = render(ready, plan.rendering.threshold, secrets);
+        let (text, _) = render(ready, plan.rendering.threshold, secrets, &mut reuse);
         let done = text.and_then(|text| put(ready, text, &mut round).map_err(|why| format!("{}: {why}", ready.origin)));
         round.failures.extend(done.err());
     }
     round.was_refused = secrets.was_refused;
     if round.failures.is_empty() {
-        round.due = secrets.end();
+        let replacement = reuse.valid_for().and_then(|time| std::time::Instant::now().checked_add(time));
+        round.due = secrets.end().into_iter().chain(replacement).min();
     }
     round
+}
+
+/// Finds the certificates in rendered files with which the templates can be rendered again.
+fn reusable_certificates(plan: &Plan, secrets: &mut Secrets) -> Reuse {
+    let mut reuse = Reuse::new(plan.rendering.threshold, SystemClock.now().secs());
+    loop {
+        let mut trials = Vec::new();
+        for ready in plan.templates.iter().filter(|ready| ready.template.functions().any(|name| name == "pkiCert")) {
+            let Output::File { path, .. } = &ready.stanza.output else { continue };
+            let (rendered, reused) = render(ready, plan.rendering.threshold, secrets, &mut reuse);
+            let mut trial = Trial { reused, files: vec![path.clone()], is_unchanged: false };
+            if let Ok((text, extra_files)) = rendered {
+                let contains = |path: &Path, content: &[u8]| fs::read(path).is_ok_and(|old| old == content);
+                trial.is_unchanged = contains(path, &text) && extra_files.iter().all(|(path, extra)| contains(path, &extra.content));
+                trial.files.extend(extra_files.into_keys());
+            }
+            trials.push(trial);
+        }
+        if !reuse.revise(&trials) {
+            return reuse;
+        }
+    }
 }
 
 /// Output of a template, and its additional files.
 type Rendered = (Vec<u8>, BTreeMap<PathBuf, ExtraFile>);
 
-fn render(ready: &ParsedTemplate, threshold: f64, secrets: &mut Secrets) -> Result<Rendered, String> {
+/// Also returns the certificates that came from files.
+fn render(
+    ready: &ParsedTemplate,
+    threshold: f64,
+    secrets: &mut Secrets,
+    reuse: &mut Reuse,
+) -> (Result<Rendered, String>, HashSet<SecretQuery>) {
     let (rendered, sandbox) = match &ready.stanza.output {
         Output::File { path, sandbox, .. } => (Some(path.as_path()), sandbox.as_deref()),
         Output::Variable(_) => (None, None),
     };
-    let mut sources = TemplateSources { secrets, rendered, sandbox, threshold, extra_files: BTreeMap::new() };
+    let mut sources =
+        TemplateSources { secrets, reuse, reused: HashSet::new(), rendered, sandbox, threshold, extra_files: BTreeMap::new() };
     let text = ready.template.render(&mut sources, &Value::Null, ready.stanza.fails_on_missing_key);
-    text.map(|text| (text, sources.extra_files)).map_err(|error| format!("{}:{error}", ready.origin))
+    (text.map(|text| (text, sources.extra_files)).map_err(|error| format!("{}:{error}", ready.origin)), sources.reused)
 }
 
 /// Writes changed files.

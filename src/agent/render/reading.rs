@@ -1,14 +1,15 @@
 //! Host of one template: secrets, files, environment and clock.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::path::{Component, Path, PathBuf};
 
 use serde_json::{Map, Value};
 
 use super::certificate;
+use super::reuse::Reuse;
 use super::secrets::{FetchedSecret, SecretQuery, Secrets};
 use crate::file::Owner;
-use coffer_config_file::{fill_address, read_text};
+use coffer_config_file::fill_address;
 use coffer_template::Host;
 use coffer_template::bytes::{bytes_of, text_of};
 use coffer_template::functions::{check_length, text, time};
@@ -29,6 +30,10 @@ pub struct ExtraFile {
 pub struct TemplateSources<'s> {
     /// Shared by all templates.
     pub secrets: &'s mut Secrets,
+    /// Shared by all templates of a round.
+    pub reuse: &'s mut Reuse,
+    /// Certificates that the template got from `reuse`.
+    pub reused: HashSet<SecretQuery>,
     /// Destination of the template.
     pub rendered: Option<&'s Path>,
     /// The only folder in which the template may read and write files.
@@ -51,18 +56,18 @@ impl TemplateSources<'_> {
     }
 
     fn pki_cert(&mut self, path: &str, data: &[(String, String)]) -> Result<Value, String> {
-        let now = SystemClock.now().secs();
-        let (rendered, threshold) = (self.rendered, self.threshold);
-        self.secrets.get(SecretQuery::Certificate(path.to_owned(), data.to_vec()), |secrets| {
-            let there = rendered.and_then(|file| certificate::of_file(&read_text(file).ok()?, now));
-            // Time until the certificate must be replaced.
-            let left = |issued: &certificate::IssuedCertificate| issued.left.checked_sub(issued.lifetime.mul_f64(1.0 - threshold));
-            if let Some((issued, good_for)) = there.and_then(|issued| left(&issued).map(|left| (issued, left))) {
-                return Ok(FetchedSecret { value: issued.value, good_for, lease: None, watched: None });
-            }
+        let (query, threshold) = (SecretQuery::Certificate(path.to_owned(), data.to_vec()), self.threshold);
+        if !self.secrets.contains(&query)
+            && let Some(value) = self.reuse.find(&query, self.rendered)
+        {
+            self.reused.insert(query);
+            return Ok(value);
+        }
+        self.secrets.get(query, |secrets| {
             let (response, answered) = secrets.ask(path, data)?;
-            let issued = certificate::of_answer(&response, now).ok_or_else(|| format!("{path} issues no certificates"))?;
-            let good_for = left(&issued).unwrap_or(answered.good_for);
+            let issued =
+                certificate::of_answer(&response, SystemClock.now().secs()).ok_or_else(|| format!("{path} issues no certificates"))?;
+            let good_for = issued.valid_for(threshold).unwrap_or(answered.good_for);
             Ok(FetchedSecret { value: issued.value, good_for, lease: None, watched: None })
         })
     }
@@ -175,10 +180,18 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let client = Client::at(Connection::read(&Parsed::default()).unwrap()).unwrap();
         let mut secrets = Secrets::new(client, Rendering::default());
+        let mut reuse = Reuse::new(0.9, 0);
         let mut render = |text: &str, sandbox: Option<&Path>| {
             let text = text.replace("DIR", &folder.path().display().to_string());
-            let mut sources =
-                TemplateSources { secrets: &mut secrets, rendered: None, sandbox, threshold: 0.9, extra_files: BTreeMap::new() };
+            let mut sources = TemplateSources {
+                secrets: &mut secrets,
+                reuse: &mut reuse,
+                reused: HashSet::new(),
+                rendered: None,
+                sandbox,
+                threshold: 0.9,
+                extra_files: BTreeMap::new(),
+            };
             let template = Template::parse(&text, &Delimiters::default(), &DIALECT).unwrap();
             template.render(&mut sources, &Value::Null, false).map(|text| (text, sources.extra_files)).map_err(|error| error.to_string())
         };

@@ -39,7 +39,7 @@ impl Host for FakeHost {
     }
 }
 
-fn render(text: &str, is_strict: bool) -> Result<String, String> {
+pub(super) fn render(text: &str, is_strict: bool) -> Result<String, String> {
     let template = Template::parse(text, &Delimiters::default(), &DIALECT).map_err(|error| error.to_string())?;
     template.render_text(&mut FakeHost, &Value::Null, is_strict).map_err(|error| error.to_string())
 }

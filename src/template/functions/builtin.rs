@@ -78,7 +78,7 @@ fn index(_: &mut dyn Host, args: &[Value]) -> Result<Value, String> {
     Ok(value.clone())
 }
 
-fn slice(_: &mut dyn Host, args: &[Value]) -> Result<Value, String> {
+pub(super) fn slice(_: &mut dyn Host, args: &[Value]) -> Result<Value, String> {
     let of_text = args[0].as_str().map(bytes_of);
     let length = of_text.as_ref().map_or_else(|| list(&args[0]).map(<[Value]>::len), |bytes| Ok(bytes.len()))?;
     let bound = |at: usize, default: usize| args.get(at).map_or(Ok(default), amount);

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 use super::builtin::same;
-use super::{Function, is_true, list, text, whole};
+use super::{Function, is_true, list, text, toml, whole};
 use crate::{Host, yaml};
 
 /// Functions for lists, maps and their notations.
@@ -21,8 +21,9 @@ pub const TABLE: &[Function] = &[
     Function { name: "containsAny", takes: (2, 2), run: |_, args| Ok((count_matches(args)? > 0).into()) },
     Function { name: "containsNone", takes: (2, 2), run: |_, args| Ok((count_matches(args)? == 0).into()) },
     Function { name: "containsNotAll", takes: (2, 2), run: |_, args| Ok((count_matches(args)? < list(&args[0])?.len()).into()) },
-    Function { name: "mergeMap", takes: (2, 2), run: |_, args| merged(&args[1], &args[0]) },
-    Function { name: "mergeMapWithOverride", takes: (2, 2), run: |_, args| merged(&args[0], &args[1]) },
+    Function { name: "mergeMap", takes: (2, 2), run: |_, args| merged(&args[0], &args[1], false) },
+    Function { name: "mergeMapWithOverride", takes: (2, 2), run: |_, args| merged(&args[0], &args[1], true) },
+    Function { name: "toTOML", takes: (1, 1), run: |_, args| toml::document(&args[0]).map(Value::from) },
     Function { name: "explodeMap", takes: (1, 1), run: explode_map },
 ];
 
@@ -31,8 +32,12 @@ fn parse_json(_: &mut dyn Host, args: &[Value]) -> Result<Value, String> {
     if text.is_empty() {
         return Ok(Map::new().into());
     }
+    json_of(&text)
+}
+
+pub(super) fn json_of(text: &str) -> Result<Value, String> {
     // Without the parser's message, which may quote a secret.
-    serde_json::from_str(&text).map_err(|error| format!("invalid JSON in line {}, column {}", error.line(), error.column()))
+    serde_json::from_str(text).map_err(|error| format!("invalid JSON in line {}, column {}", error.line(), error.column()))
 }
 
 fn parse_yaml(_: &mut dyn Host, args: &[Value]) -> Result<Value, String> {
@@ -58,15 +63,20 @@ fn parsed<T: std::str::FromStr>(value: &Value) -> Result<Option<T>, String> {
 
 /// `loop 3` is 0, 1, 2; `loop 5 8` is 5, 6, 7.
 fn numbers(_: &mut dyn Host, args: &[Value]) -> Result<Value, String> {
-    const ROUNDS_MAX: i64 = 100_000;
     let (from, to) = match args {
         [to] => (0, whole(to)?),
         _ => (whole(&args[0])?, whole(&args[1])?),
     };
-    if to.saturating_sub(from) > ROUNDS_MAX {
-        return Err(format!("more than {ROUNDS_MAX} iterations"));
-    }
-    Ok((from..to).map(Value::from).collect())
+    sequence(from, to, 1).map(Value::from)
+}
+
+/// Counts from `start` to before `end`. Empty if `step` doesn't lead there.
+pub(super) fn sequence(start: i64, end: i64, step: i64) -> Result<Vec<i64>, String> {
+    const ROUNDS_MAX: usize = 100_000;
+    let is_before_end = |number: &i64| step != 0 && end.cmp(number) == step.cmp(&0);
+    let numbers = std::iter::successors(Some(start), |number| number.checked_add(step));
+    let numbers: Vec<i64> = numbers.take_while(is_before_end).take(ROUNDS_MAX + 1).collect();
+    if numbers.len() > ROUNDS_MAX { Err(format!("more than {ROUNDS_MAX} iterations")) } else { Ok(numbers) }
 }
 
 /// Returns whether a list has a value, or a text a part.
@@ -87,14 +97,14 @@ fn count_matches(args: &[Value]) -> Result<usize, String> {
     Ok(count)
 }
 
-/// Merges two maps and their inner maps. `over` has priority.
-fn merged(under: &Value, over: &Value) -> Result<Value, String> {
-    let (Value::Object(under), Value::Object(over)) = (under, over) else { return Err("needs two maps".to_owned()) };
-    let mut out = under.clone();
-    for (name, value) in over {
+/// Merges two maps and their inner maps. Without `overwrites`, `source` replaces only empty values.
+pub(super) fn merged(target: &Value, source: &Value, overwrites: bool) -> Result<Value, String> {
+    let (Value::Object(target), Value::Object(source)) = (target, source) else { return Err("needs two maps".to_owned()) };
+    let mut out = target.clone();
+    for (name, value) in source {
         let value = match out.get(name) {
-            Some(inner) if inner.is_object() && value.is_object() => merged(inner, value)?,
-            Some(inner) if !is_true(value) => inner.clone(),
+            Some(inner) if inner.is_object() && value.is_object() => merged(inner, value, overwrites)?,
+            Some(inner) if !overwrites && is_true(inner) => continue,
             _ => value.clone(),
         };
         out.insert(name.clone(), value);

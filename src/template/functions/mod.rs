@@ -9,6 +9,7 @@ pub mod printf;
 pub mod sprig;
 pub mod strings;
 pub mod time;
+mod toml;
 
 use serde_json::Value;
 
@@ -53,11 +54,11 @@ pub fn is_keyword(word: &str) -> bool {
     KEYWORDS.contains(&word)
 }
 
-/// Finds a function by name.
+/// Finds a function by name. Also returns the name that consul-template has for the function: with `sprig_`, if it is sprig's.
 ///
 /// # Errors
 /// If the dialect has none.
-pub fn find(dialect: &'static Dialect, name: &str) -> Result<Callee, String> {
+pub fn find(dialect: &'static Dialect, name: &str) -> Result<(Callee, String), String> {
     let find = |tables: &'static [&'static [Function]], name: &str| {
         tables.iter().flat_map(|table| table.iter()).find(|function| function.name == name).map(Callee::Function)
     };
@@ -66,13 +67,16 @@ pub fn find(dialect: &'static Dialect, name: &str) -> Result<Callee, String> {
         "or" => Some(Callee::Or),
         "executeTemplate" if dialect.has_scratch => Some(Callee::ExecuteTemplate),
         "scratch" if dialect.has_scratch => Some(Callee::Scratch),
-        _ => match name.strip_prefix("sprig_") {
-            Some(name) => find(dialect.sprig, name),
-            None => find(dialect.functions, name).or_else(|| find(dialect.sprig, name)),
-        },
+        _ => find(dialect.functions, name),
     };
-    let missing = || (dialect.why_missing)(name).map_or("not defined".to_owned(), str::to_owned);
-    callee.ok_or_else(|| format!("function {name:?} {}", missing()))
+    if let Some(callee) = callee {
+        return Ok((callee, name.to_owned()));
+    }
+    let plain = name.strip_prefix("sprig_").unwrap_or(name);
+    match find(dialect.sprig, plain).or_else(|| find(dialect.sprig, &sprig::primary_name(plain))) {
+        Some(callee) => Ok((callee, format!("sprig_{plain}"))),
+        None => Err(format!("function {name:?} {}", (dialect.why_missing)(name).unwrap_or("not defined"))),
+    }
 }
 
 impl Function {

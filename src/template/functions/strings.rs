@@ -1,36 +1,39 @@
 //! Functions for texts: case, parts, encodings, patterns.
 
 use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE};
+use base64::engine::general_purpose::{GeneralPurpose, STANDARD, URL_SAFE};
 use hmac::{Hmac, KeyInit, Mac};
+use md5::Md5;
 use regex::Regex;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use super::{Function, amount, bytes, check_length, list, text};
+use super::{ANY, Function, amount, bytes, check_length, list, text};
 use crate::Host;
 use crate::bytes::text_of;
 
 /// Functions for texts.
 pub const TABLE: &[Function] = &[
-    Function { name: "base64Decode", takes: (1, 1), run: |_, args| decoded(STANDARD.decode(text(&args[0])?.trim())) },
+    Function { name: "base64Decode", takes: (1, 1), run: base64_decode },
     Function { name: "base64Encode", takes: (1, 1), run: base64_encode },
-    Function { name: "base64URLDecode", takes: (1, 1), run: |_, args| decoded(URL_SAFE.decode(text(&args[0])?.trim())) },
+    Function { name: "base64URLDecode", takes: (1, 1), run: |_, args| decode(&URL_SAFE, &args[0]) },
     Function { name: "base64URLEncode", takes: (1, 1), run: |_, args| Ok(URL_SAFE.encode(bytes(&args[0])?).into()) },
     Function { name: "toLower", takes: (1, 1), run: |_, args| Ok(text(&args[0])?.to_lowercase().into()) },
     Function { name: "toUpper", takes: (1, 1), run: |_, args| Ok(text(&args[0])?.to_uppercase().into()) },
     Function { name: "toTitle", takes: (1, 1), run: |_, args| Ok(title(&text(&args[0])?).into()) },
     Function { name: "trimSpace", takes: (1, 1), run: |_, args| Ok(text(&args[0])?.trim().into()) },
     Function { name: "trim", takes: (2, 2), run: trim },
-    Function { name: "trimPrefix", takes: (2, 2), run: |_, args| without(args, |all, part| all.strip_prefix(part)) },
-    Function { name: "trimSuffix", takes: (2, 2), run: |_, args| without(args, |all, part| all.strip_suffix(part)) },
+    Function { name: "trimPrefix", takes: (2, 2), run: trim_prefix },
+    Function { name: "trimSuffix", takes: (2, 2), run: trim_suffix },
     Function { name: "split", takes: (2, 2), run: split },
+    Function { name: "splitToMap", takes: (3, 3), run: split_to_map },
     Function { name: "join", takes: (2, 2), run: join },
     Function { name: "replaceAll", takes: (3, 3), run: replace_all },
     Function { name: "indent", takes: (2, 2), run: |_, args| Ok(indent(&args[0], &args[1])?.into()) },
-    Function { name: "regexMatch", takes: (2, 2), run: |_, args| Ok(pattern(&args[0])?.is_match(&text(&args[1])?).into()) },
-    Function { name: "regexReplaceAll", takes: (3, 3), run: regex_replace_all },
+    Function { name: "regexMatch", takes: (2, 2), run: regex_match },
+    Function { name: "regexReplaceAll", takes: (3, 3), run: |_, args| regex_replace(&args[0], &text(&args[1])?, &args[2]) },
     Function { name: "sha256Hex", takes: (1, 1), run: |_, args| Ok(hex::encode(Sha256::digest(bytes(&args[0])?)).into()) },
+    Function { name: "md5sum", takes: (1, 1), run: |_, args| Ok(hex::encode(Md5::digest(bytes(&args[0])?)).into()) },
     Function { name: "hmacSHA256Hex", takes: (2, 2), run: hmac_sha256_hex },
 ];
 
@@ -39,7 +42,13 @@ pub fn base64_encode(_: &mut dyn Host, args: &[Value]) -> Result<Value, String> 
     Ok(STANDARD.encode(bytes(&args[0])?).into())
 }
 
-fn decoded(bytes: Result<Vec<u8>, base64::DecodeError>) -> Result<Value, String> {
+pub(super) fn base64_decode(_: &mut dyn Host, args: &[Value]) -> Result<Value, String> {
+    decode(&STANDARD, &args[0])
+}
+
+/// Skips line ends, which `base64(1)` inserts.
+fn decode(engine: &GeneralPurpose, encoded: &Value) -> Result<Value, String> {
+    let bytes = engine.decode(text(encoded)?.trim().replace(['\r', '\n'], ""));
     Ok(text_of(&bytes.map_err(|_| "illegal base64 data")?).into())
 }
 
@@ -58,9 +67,17 @@ pub fn title(text: &str) -> String {
     out
 }
 
-fn trim(_: &mut dyn Host, args: &[Value]) -> Result<Value, String> {
+pub(super) fn trim(_: &mut dyn Host, args: &[Value]) -> Result<Value, String> {
     let letters = text(&args[0])?;
     Ok(text(&args[1])?.trim_matches(|c| letters.contains(c)).into())
+}
+
+pub(super) fn trim_prefix(_: &mut dyn Host, args: &[Value]) -> Result<Value, String> {
+    without(args, |all, part| all.strip_prefix(part))
+}
+
+pub(super) fn trim_suffix(_: &mut dyn Host, args: &[Value]) -> Result<Value, String> {
+    without(args, |all, part| all.strip_suffix(part))
 }
 
 fn without(args: &[Value], strip: for<'t> fn(&'t str, &str) -> Option<&'t str>) -> Result<Value, String> {
@@ -69,17 +86,30 @@ fn without(args: &[Value], strip: for<'t> fn(&'t str, &str) -> Option<&'t str>) 
 }
 
 fn split(_: &mut dyn Host, args: &[Value]) -> Result<Value, String> {
-    Ok(parts(&text(&args[0])?, &text(&args[1])?))
+    Ok(parts(&text(&args[0])?, &text(&args[1])?).into())
 }
 
 /// Splits a text after trimming it. An empty text has no parts.
-fn parts(separator: &str, text: &str) -> Value {
+fn parts(separator: &str, text: &str) -> Vec<String> {
     let text = text.trim();
-    if text.is_empty() { Value::Array(Vec::new()) } else { text.split(separator).map(Value::from).collect() }
+    if text.is_empty() { Vec::new() } else { split_into(ANY, separator, text) }
 }
 
-/// Joins the elements of a list.
-pub fn join(_: &mut dyn Host, args: &[Value]) -> Result<Value, String> {
+/// Splits a text into at most `count` parts. An empty separator splits between characters.
+pub(super) fn split_into(count: usize, separator: &str, text: &str) -> Vec<String> {
+    if separator.is_empty() {
+        return text.splitn(count.saturating_add(1), "").filter(|part| !part.is_empty()).map(str::to_owned).collect();
+    }
+    text.splitn(count, separator).map(str::to_owned).collect()
+}
+
+/// `splitToMap "," "=" "a=1,b=2"`. Skips parts without a value.
+fn split_to_map(_: &mut dyn Host, args: &[Value]) -> Result<Value, String> {
+    let (parts, assignment) = (parts(&text(&args[0])?, &text(&args[2])?), text(&args[1])?);
+    Ok(parts.iter().filter_map(|part| part.split_once(&assignment)).collect())
+}
+
+fn join(_: &mut dyn Host, args: &[Value]) -> Result<Value, String> {
     let parts: Vec<String> = list(&args[1])?.iter().map(text).collect::<Result<_, _>>()?;
     Ok(parts.join(&text(&args[0])?).into())
 }
@@ -92,24 +122,28 @@ pub fn replace_all(_: &mut dyn Host, args: &[Value]) -> Result<Value, String> {
 }
 
 /// Indents all lines that are not empty.
-pub fn indent(blanks: &Value, whole: &Value) -> Result<String, String> {
+fn indent(blanks: &Value, whole: &Value) -> Result<String, String> {
     let (blanks, whole) = (amount(blanks)?, text(whole)?);
     check_length(whole.len() + blanks * whole.lines().count())?;
     let margin = " ".repeat(blanks);
     Ok(whole.split_inclusive('\n').map(|line| if line == "\n" { line.to_owned() } else { format!("{margin}{line}") }).collect())
 }
 
-fn pattern(value: &Value) -> Result<Regex, String> {
+pub(super) fn pattern(value: &Value) -> Result<Regex, String> {
     Regex::new(&text(value)?).map_err(|_| "invalid regular expression".to_owned())
 }
 
-fn regex_replace_all(_: &mut dyn Host, args: &[Value]) -> Result<Value, String> {
-    let (pattern, other, whole) = (pattern(&args[0])?, text(&args[1])?, text(&args[2])?);
+pub(super) fn regex_match(_: &mut dyn Host, args: &[Value]) -> Result<Value, String> {
+    Ok(pattern(&args[0])?.is_match(&text(&args[1])?).into())
+}
+
+pub(super) fn regex_replace(expression: &Value, replacement: &str, input: &Value) -> Result<Value, String> {
+    let (pattern, whole) = (pattern(expression)?, text(input)?);
     let (mut out, mut end) = (String::new(), 0);
     for captures in pattern.captures_iter(&whole) {
         let Some(found) = captures.get(0) else { continue };
         out.push_str(&whole[end..found.start()]);
-        captures.expand(&other, &mut out);
+        captures.expand(replacement, &mut out);
         check_length(out.len())?;
         end = found.end();
     }

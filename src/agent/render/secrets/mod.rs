@@ -105,6 +105,11 @@ impl Secrets {
         self.kept.len() < before || self.missing.iter().any(|missing| change.affects(missing))
     }
 
+    /// Reports whether a secret is cached.
+    pub fn contains(&self, query: &SecretQuery) -> bool {
+        self.kept.contains_key(query)
+    }
+
     /// Returns a secret from the cache, or fetches it.
     pub fn get(&mut self, question: SecretQuery, ask: impl FnOnce(&mut Self) -> Result<FetchedSecret, String>) -> Result<Value, String> {
         if let Some(kept) = self.kept.get_mut(&question) {
