@@ -12,9 +12,21 @@ use super::run::{self, Setup};
 use coffer_cli::{self as cli, AGENT_FLAGS, Connection, Flag, HTTP_FLAGS, Parsed, environment};
 use coffer_telemetry::Logs;
 
+/// Flags of Vault's agent that the help doesn't list.
+const UNLISTED: &[Flag] = &[
+    Flag::switch("test-verify-only", ""),
+    Flag::switch("combine-logs", ""),
+    Flag::text("log-rotate-bytes", ""),
+    Flag::text("log-rotate-duration", ""),
+    Flag::text("log-rotate-max-files", ""),
+];
+
 /// Flags that are accepted without effect. Their use logs a warning.
-const IGNORED: &[Flag] =
-    &[Flag::text("log-rotate-bytes", ""), Flag::text("log-rotate-duration", ""), Flag::text("log-rotate-max-files", "")];
+const IGNORED: &[&str] =
+    &["agent-address", "combine-logs", "log-rotate-bytes", "log-rotate-duration", "log-rotate-max-files", "unlock-key", "wrap-ttl"];
+
+/// Flags that promise that no request is sent.
+const REFUSED: &[&str] = &["output-curl-string", "output-policy"];
 
 /// Runs `agent` or `proxy` until a signal, or until its work is done.
 pub fn main(name: &str, words: &[String], cloud: CloudAccess) -> ExitCode {
@@ -29,13 +41,16 @@ pub fn main(name: &str, words: &[String], cloud: CloudAccess) -> ExitCode {
 }
 
 fn start(role: Role, name: &str, words: &[String], cloud: CloudAccess) -> Result<u8, String> {
-    let parsed = Parsed::read(&[AGENT_FLAGS, IGNORED, HTTP_FLAGS], words).map_err(|text| format!("{text}\n\n{}", cli::help_of(name)))?;
+    let parsed = Parsed::read(&[AGENT_FLAGS, UNLISTED, HTTP_FLAGS], words).map_err(|text| format!("{text}\n\n{}", cli::help_of(name)))?;
     if parsed.help {
         say(&cli::help_of(name));
         return Ok(0);
     }
     if let Some(word) = parsed.args.first() {
         return Err(format!("unexpected argument {word:?}: {name} takes flags only"));
+    }
+    if let Some(flag) = REFUSED.iter().find(|flag| parsed.is(flag)) {
+        return Err(format!("-{flag} is not supported: {name} always sends its requests"));
     }
     let (config, plan) = read(role, &parsed)?;
     let connect = |server| Connection::of_agent(&parsed, &server).map_err(|failure| failure.text);
@@ -46,8 +61,17 @@ fn start(role: Role, name: &str, words: &[String], cloud: CloudAccess) -> Result
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
-    for flag in IGNORED.iter().filter(|flag| parsed.has(flag.name)) {
-        tracing::warn!(flag = flag.name, "this flag has no effect here");
+    for flag in IGNORED.iter().filter(|flag| parsed.has(flag)) {
+        tracing::warn!(flag, "this flag has no effect here");
+    }
+    if environment("WRAP_TTL").is_some() {
+        tracing::warn!("VAULT_WRAP_TTL has no effect here: set wrap_ttl in the method or the sink");
+    }
+    if environment("SRV_LOOKUP").is_some() {
+        tracing::warn!("VAULT_SRV_LOOKUP has no effect here: put the host and the port into the address");
+    }
+    if parsed.is("test-verify-only") {
+        return Ok(0);
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(|error| format!("cannot start: {error}"))?;
     let title = if role == Role::Proxy { "Proxy" } else { "Agent" };
@@ -69,7 +93,18 @@ fn read(role: Role, parsed: &Parsed) -> Result<(Config, Plan), String> {
         return Err("Must specify at least one config path using -config".to_owned());
     }
     let mut config = Config::load(role, &paths).map_err(|error| error.to_string())?;
-    config.exit_after_auth |= parsed.is("exit-after-auth");
+    if parsed.has("exit-after-auth") {
+        config.exit_after_auth = parsed.is("exit-after-auth");
+    }
+    if let Some(text) = environment("MAX_RETRIES") {
+        config.retries = text.parse().map_err(|_| format!("VAULT_MAX_RETRIES must be a whole number, but is {text:?}"))?;
+    }
+    for setting in ["DISABLE_IDLE_CONNECTIONS", "DISABLE_KEEP_ALIVES"] {
+        let name = format!("{}_{setting}", if role == Role::Proxy { "PROXY" } else { "AGENT" });
+        for part in environment(&name).iter().flat_map(|parts| parts.split(',')) {
+            config.closes_idle.add(&format!("VAULT_{name}"), part).map_err(|error| error.to_string())?;
+        }
+    }
     let flag_value = |flag: &str, name: &str| {
         let flagged = parsed.text(flag).map(|text| (format!("-{flag}"), text.to_owned()));
         flagged.or_else(|| environment(name).map(|text| (format!("VAULT_{name}"), text)))

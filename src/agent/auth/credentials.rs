@@ -27,7 +27,7 @@ pub struct Credentials {
     method: Method,
     /// The role id, which is no secret.
     name: Option<String>,
-    /// The secret id, or the signed token.
+    /// The secret id, the signed token or the password.
     secret_id_value: Option<Secret<String>>,
 }
 
@@ -52,7 +52,7 @@ impl Credentials {
                 if let Some(secret_id_text) = read(path)? {
                     let secret_id_text = Secret::new(secret_id_text);
                     if *removes {
-                        remove(path);
+                        remove(path, false);
                     }
                     self.secret_id_value = Some(match wrapped_at {
                         Some(expected_path) => unwrapped(client, &secret_id_text, expected_path)?,
@@ -66,12 +66,22 @@ impl Credentials {
                 if let Some(secret_id_text) = read(path)? {
                     self.secret_id_value = Some(Secret::new(secret_id_text));
                     if *removes {
-                        let target = if *follows_link { fs::canonicalize(path).ok() } else { None };
-                        remove(target.as_deref().unwrap_or(path));
+                        remove(path, *follows_link);
                     }
                 }
                 let jwt = self.secret_id_value.as_ref().ok_or_else(|| format!("{} contains no token", path.display()))?;
                 Ok(LoginPayload::Body(json!({ "role": role, "jwt": jwt.expose() })))
+            }
+            Method::Ldap { path, removes, follows_link, .. } => {
+                // Blanks may be part of a password.
+                if let Some(password) = read_trimmed(path, |text| text.trim_end_matches(['\r', '\n']))? {
+                    self.secret_id_value = Some(Secret::new(password));
+                    if *removes {
+                        remove(path, *follows_link);
+                    }
+                }
+                let password = self.secret_id_value.as_ref().ok_or_else(|| format!("{} contains no password", path.display()))?;
+                Ok(LoginPayload::Body(json!({ "password": password.expose() })))
             }
             Method::Cert { name, .. } => Ok(LoginPayload::Body(name.as_ref().map_or_else(|| json!({}), |name| json!({ "name": name })))),
             Method::Cloud(method) => Ok(LoginPayload::Cloud(method.clone())),
@@ -85,19 +95,24 @@ impl Credentials {
 
 /// Reads a file without surrounding blanks. `None`: the file is empty or missing.
 fn read(path: &Path) -> Result<Option<String>, String> {
+    read_trimmed(path, text::trim)
+}
+
+fn read_trimmed(path: &Path, trim: fn(&str) -> &str) -> Result<Option<String>, String> {
     let read_error = |why: String| format!("cannot read {}: {why}", path.display());
     match fs::read(path) {
         Ok(bytes) => {
             let text = text::decode(bytes).map_err(|error| read_error(error.to_string()))?;
-            Ok(Some(text::trim(&text).to_owned()).filter(|text| !text.is_empty()))
+            Ok(Some(trim(&text).to_owned()).filter(|text| !text.is_empty()))
         }
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(read_error(error.to_string())),
     }
 }
 
-fn remove(path: &Path) {
-    if let Err(error) = fs::remove_file(path) {
+fn remove(path: &Path, follows_link: bool) {
+    let target = if follows_link { fs::canonicalize(path).ok() } else { None };
+    if let Err(error) = fs::remove_file(target.as_deref().unwrap_or(path)) {
         tracing::warn!(%error, path = %path.display(), "failed to remove a credentials file after reading it");
     }
 }

@@ -41,7 +41,7 @@ pub struct AuthenticatedSession {
 pub struct LoginTarget {
     credentials: Credentials,
     cloud: CloudLogin,
-    mount_path: String,
+    login_path: String,
     connection: Connection,
     /// Token of the previous agent, until the server has accepted or refused it.
     restored: Option<Secret<String>>,
@@ -52,7 +52,10 @@ impl LoginTarget {
         Self {
             credentials: Credentials::new(login.method.clone()),
             cloud: CloudLogin::new(cloud),
-            mount_path: login.mount_path.clone(),
+            login_path: match &login.method {
+                Method::Ldap { username, .. } => format!("{}/login/{username}", login.mount_path),
+                _ => format!("{}/login", login.mount_path),
+            },
             connection: connection_of(login, connection),
             restored,
         }
@@ -77,7 +80,7 @@ impl LoginTarget {
             LoginPayload::Cloud(method) => self.cloud.body(&method, &self.connection.address).await?,
             LoginPayload::Token(token) => return look_up(client, token).await.map_err(|error| describe(&error)),
         };
-        let call = ApiCall::put(format!("{}/login", self.mount_path), body);
+        let call = ApiCall::put(&self.login_path, body);
         let response = ask(&client, call).await.map_err(|error| describe(&error))?.unwrap_or_default();
         if let Some(wrapped) = response.get("wrap_info").filter(|wrapped| wrapped.is_object()) {
             let token = text_of(wrapped, "token").ok_or("the response contains no wrapping token")?;

@@ -61,6 +61,17 @@ pub enum Method {
         /// Whether to remove the target of a symbolic link.
         follows_link: bool,
     },
+    /// A user name and a password.
+    Ldap {
+        /// The user to log in as.
+        username: String,
+        /// File with the password.
+        path: PathBuf,
+        /// Whether to remove the file after reading it.
+        removes: bool,
+        /// Whether to remove the target of a symbolic link.
+        follows_link: bool,
+    },
     /// The certificate of the connection.
     Cert {
         /// The role to log in as. `None`: any that matches.
@@ -168,6 +179,12 @@ fn method(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Logi
             removes: false,
             follows_link: false,
         },
+        "ldap" => Method::Ldap {
+            username: needs("username", config.text("username")?)?,
+            path: needs("password_file_path", config.text("password_file_path")?)?.into(),
+            removes: removes(config.flag("remove_password_after_reading")?),
+            follows_link: config.flag("remove_password_follows_symlinks")?.unwrap_or(false),
+        },
         "cert" => {
             // The file is read at each login anyway.
             config.accept(&["reload"]);
@@ -181,7 +198,8 @@ fn method(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Logi
         "aws" | "gcp" | "azure" => Method::Cloud(cloud::read(&kind, &mut config, &missing)?),
         "token_file" => Method::TokenFile { path: needs("token_file_path", config.text("token_file_path")?)?.into() },
         _ => {
-            let text = format!("method {kind:?} is not supported: approle, jwt, kubernetes, cert, aws, gcp, azure and token_file are");
+            let text =
+                format!("method {kind:?} is not supported: approle, jwt, kubernetes, ldap, cert, aws, gcp, azure and token_file are");
             return Err(ConfigError::at(file, block.line, text));
         }
     };
@@ -219,7 +237,6 @@ fn sink(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Sink, 
             return Err(ConfigError::at(file, field.line, format!("{name}: encrypted sinks are not supported; wrap_ttl is")));
         }
     }
-    fields.accept(&["derive_key"]);
     let wrap_ttl = fields.ttl("wrap_ttl")?.filter(|ttl| ttl.0 > 0);
     fields.finish(warnings);
     let inner = config_of(warnings, file, block);

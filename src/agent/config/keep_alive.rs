@@ -18,15 +18,19 @@ impl ClosesIdle {
     pub(super) fn merge(&mut self, fields: &mut StanzaReader<'_>) -> Result<(), ConfigError> {
         for key in ["disable_idle_connections", "disable_keep_alives"] {
             for part in fields.texts(key)? {
-                match part.trim().to_lowercase().as_str() {
-                    "auto-auth" => self.auto_auth = true,
-                    "templating" => self.templates = true,
-                    "caching" | "proxying" => self.proxy = true,
-                    _ => {
-                        return Err(ConfigError::whole(format!("{key} accepts auto-auth, caching, proxying and templating, not {part:?}")));
-                    }
-                }
+                self.add(key, &part)?;
             }
+        }
+        Ok(())
+    }
+
+    /// Adds a part that the key or variable `setting` names.
+    pub fn add(&mut self, setting: &str, part: &str) -> Result<(), ConfigError> {
+        match part.trim().to_lowercase().as_str() {
+            "auto-auth" => self.auto_auth = true,
+            "templating" => self.templates = true,
+            "caching" | "proxying" => self.proxy = true,
+            _ => return Err(ConfigError::whole(format!("{setting} accepts auto-auth, caching, proxying and templating, not {part:?}"))),
         }
         Ok(())
     }

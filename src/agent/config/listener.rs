@@ -26,6 +26,8 @@ pub const SERVER_ONLY: &[&str] = &[
     "max_json_array_element_count",
     "max_json_token",
     "chroot_namespace",
+    "disable_unauthed_rekey_endpoints",
+    "disable_unauthed_generate_root_endpoints",
 ];
 
 /// The stanza `listener`.
@@ -43,6 +45,8 @@ pub struct Listener {
     pub may_quit: bool,
     /// Largest body of a request, in bytes.
     pub request_bytes_max: usize,
+    /// Longest header with a token, in bytes.
+    pub token_bytes_max: Option<usize>,
     /// Time limit for the response to a request.
     pub request_duration_max: Option<Duration>,
 }
@@ -125,7 +129,8 @@ pub fn read(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Li
     let request_bytes = fields.bound("max_request_size")?.filter(|bytes| *bytes > 0).and_then(|bytes| usize::try_from(bytes).ok());
     let request_bytes_max = request_bytes.unwrap_or(BODY_BYTES_MAX);
     let request_duration_max = fields.ttl("max_request_duration")?.filter(|ttl| ttl.0 > 0).map(|ttl| ttl.duration());
-    let only_metrics = match fields.text("role")?.as_deref() {
+    let token_bytes_max = fields.bound("max_token_header_size")?.filter(|bytes| *bytes > 0).and_then(|bytes| usize::try_from(bytes).ok());
+    let mut only_metrics = match fields.text("role")?.as_deref() {
         None | Some("default") => false,
         Some("metrics_only") => true,
         Some(other) => return invalid(format!("role must be default or metrics_only, but is {other:?}")),
@@ -140,8 +145,14 @@ pub fn read(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Li
                 may_quit |= fields.flag("enable_quit")?.unwrap_or(false);
                 fields.finish(warnings);
             }
+            "telemetry" => {
+                let mut fields = StanzaReader::of(file, inner);
+                only_metrics |= fields.flag("metrics_only")?.unwrap_or(false);
+                fields.refuse(&["disallow_metrics"], "every listener of the agent serves its metrics")?;
+                fields.finish(warnings);
+            }
             name => warnings.push(unknown(file, name, inner.line)),
         }
     }
-    Ok(Listener { listen_address, tls, requires_header, only_metrics, may_quit, request_bytes_max, request_duration_max })
+    Ok(Listener { listen_address, tls, requires_header, only_metrics, may_quit, request_bytes_max, token_bytes_max, request_duration_max })
 }

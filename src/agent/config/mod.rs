@@ -14,6 +14,8 @@ pub mod reference;
 mod templates;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod vault_keys;
 
 use std::path::PathBuf;
 
@@ -42,7 +44,6 @@ const SHAPE: Shape = Shape {
         "template",
         "template_config",
         "exec",
-        "wait",
         "telemetry",
         "agent_api",
         "proxy_api",

@@ -16,9 +16,9 @@ pub const STANZAS: &[StanzaKeys] = &[
             key(
                 "disable_keep_alives",
                 "",
-                "Parts that open a connection for each request: `auto-auth`, `templating`, `proxying` or `caching`",
+                "Parts that open a connection for each request: `auto-auth`, `templating`, `proxying` or `caching`. Also `VAULT_AGENT_DISABLE_KEEP_ALIVES` or `VAULT_PROXY_DISABLE_KEEP_ALIVES`",
             ),
-            key("disable_idle_connections", "", "The same"),
+            key("disable_idle_connections", "", "The same, with `…_DISABLE_IDLE_CONNECTIONS`"),
         ],
     },
     StanzaKeys {
@@ -38,11 +38,15 @@ pub const STANZAS: &[StanzaKeys] = &[
     StanzaKeys {
         title: "vault / retry",
         help: "",
-        keys: &[key("num_retries", "12", "Number of retries before `exit_on_retry_failure` stops the agent. `-1`: none")],
+        keys: &[key(
+            "num_retries",
+            "12",
+            "Number of retries before `exit_on_retry_failure` stops the agent. `-1`: none. `VAULT_MAX_RETRIES` overrides it",
+        )],
     },
     StanzaKeys {
         title: "auto_auth / method \"TYPE\"",
-        help: "The login. Types: `approle`, `jwt`, `kubernetes`, `cert`, `aws`, `gcp`, `azure` and `token_file`. Retries use exponential back-off.",
+        help: "The login. Types: `approle`, `jwt`, `kubernetes`, `ldap`, `cert`, `aws`, `gcp`, `azure` and `token_file`. Retries use exponential back-off.",
         keys: &[
             key("type", "", "Type, if the stanza has no label"),
             key("mount_path", "auth/TYPE", "Path of the auth method"),
@@ -70,6 +74,10 @@ pub const STANZAS: &[StanzaKeys] = &[
             key("remove_jwt_after_reading", "true", "`jwt`: removes that file"),
             key("remove_jwt_follows_symlinks", "false", "`jwt`: removes the target of a symbolic link instead of the link"),
             key("token_path", "", "`kubernetes`: file with the service account's token. Default: the pod's"),
+            key("username", "", "`ldap`: user to log in as. Required"),
+            key("password_file_path", "", "`ldap`: file with the password. Required"),
+            key("remove_password_after_reading", "true", "`ldap`: removes that file. The password stays in memory"),
+            key("remove_password_follows_symlinks", "false", "`ldap`: removes the target of a symbolic link instead of the link"),
             key("name", "", "`cert`: role to log in with. Default: any that matches"),
             key("ca_cert", "", "`cert`: replaces `ca_cert` of `vault`"),
             key("client_cert", "", "`cert`: replaces `client_cert` of `vault`"),
@@ -131,6 +139,8 @@ pub const STANZAS: &[StanzaKeys] = &[
             ),
             key("left_delimiter", "{{", "Start of an action"),
             key("right_delimiter", "}}", "End of an action"),
+            key("function_denylist", "", "Functions that the template must not call. `*` matches any characters"),
+            key("function_blacklist", "", "The same"),
             key("sandbox_path", "", "The only folder that the functions `file` and `writeToFile` can access"),
             key("command", "", "Command to run after a change. Prefer `exec`"),
             key("command_timeout", "30s", "Time limit of `command`"),
@@ -143,6 +153,8 @@ pub const STANZAS: &[StanzaKeys] = &[
             key("source", "", "File with the template. Either `source` or `contents` is required"),
             key("contents", "", "Text of the template"),
             key("error_on_missing_key", "false", "Fails if a key is missing"),
+            key("function_denylist", "", "Functions that the template must not call"),
+            key("function_blacklist", "", "The same"),
             key("left_delimiter", "{{", "Start of an action"),
             key("right_delimiter", "}}", "End of an action"),
         ],
@@ -154,6 +166,8 @@ pub const STANZAS: &[StanzaKeys] = &[
             key("command", "", "The program and its arguments. Required"),
             key("restart_on_secret_changes", "always", "`always` or `never`"),
             key("restart_stop_signal", "SIGTERM", "Signal that stops the process. It is killed after 30 seconds"),
+            key("child_process_stdout", "", "File to which the standard output of the process is appended"),
+            key("child_process_stderr", "", "File to which its standard error is appended"),
             key("timeout", "30s", "Time limit of a template's command"),
         ],
     },
@@ -220,6 +234,7 @@ pub const STANZAS: &[StanzaKeys] = &[
             key("tls_max_version", "tls13", "Newest version of TLS"),
             key("tls_cipher_suites", "", "Restricts the suites of TLS 1.2, as for a server"),
             key("max_request_size", "33554432", "Largest body of a request, in bytes"),
+            key("max_token_header_size", "", "Longest header with a token, in bytes"),
             key("max_request_duration", "", "Time after which a request gets status 504"),
             key("role", "default", "`metrics_only`: serves only `/agent/v1/metrics`"),
         ],
@@ -229,6 +244,7 @@ pub const STANZAS: &[StanzaKeys] = &[
         help: "",
         keys: &[key("enable_quit", "false", "Enables `POST /agent/v1/quit`, which stops the agent")],
     },
+    StanzaKeys { title: "listener \"TYPE\" / telemetry", help: "", keys: &[key("metrics_only", "false", "As `role = \"metrics_only\"`")] },
 ];
 
 #[test]
@@ -237,6 +253,7 @@ fn every_key_is_declared() {
         ("approle", "role_id_file_path = \"r\""),
         ("jwt", "role = \"r\" path = \"p\""),
         ("kubernetes", "role = \"r\""),
+        ("ldap", "username = \"u\" password_file_path = \"p\""),
         ("cert", ""),
         ("aws", "role = \"r\" type = \"iam\""),
         ("gcp", "role = \"r\" type = \"iam\""),
@@ -253,20 +270,11 @@ template_config { }
 api_proxy { }
 cache { persist "kubernetes" { path = "p" } }
 listener "tcp" { tls_disable = true
-  agent_api { } }
+  agent_api { }
+  telemetry { } }
 listener "unix" { address = "s" }
 "#;
-    let rejected = [
-        "dh_type",
-        "dh_path",
-        "aad",
-        "aad_env_var",
-        "function_denylist",
-        "function_blacklist",
-        "env",
-        "credential_poll_interval",
-        "project",
-    ];
+    let rejected = ["dh_type", "dh_path", "aad", "aad_env_var", "disallow_metrics", "env", "credential_poll_interval", "project"];
     let rejected = [&rejected, super::listener::SERVER_ONLY, &["default_max_request_duration", "disable_mlock"]].concat();
     coffer_config_file::reference::check(STANZAS, &rejected, || {
         for (kind, config) in methods {

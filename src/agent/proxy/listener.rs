@@ -174,6 +174,10 @@ async fn respond(proxy: Arc<Proxy>, settings: &Listener, request: Request<Incomi
     if settings.requires_header && !settings.only_metrics && !is_marked {
         return failure(StatusCode::PRECONDITION_FAILED, "missing 'X-Vault-Request' header");
     }
+    let mut tokens = ["x-vault-token", "authorization"].into_iter().flat_map(|name| head.headers.get_all(name));
+    if settings.token_bytes_max.is_some_and(|limit| tokens.any(|token| token.len() > limit)) {
+        return failure(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "the token is longer than max_token_header_size");
+    }
     let body = match tokio::time::timeout(ARRIVAL_TIMEOUT, Limited::new(body, settings.request_bytes_max).collect()).await {
         Ok(Ok(body)) => body.to_bytes(),
         Ok(Err(error)) if error.is::<LengthLimitError>() => return failure(StatusCode::PAYLOAD_TOO_LARGE, "http: request body too large"),

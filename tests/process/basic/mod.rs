@@ -5,6 +5,7 @@ mod agent_clouds {
     mod azure;
     mod gcp;
 }
+mod agent_service;
 mod api;
 mod approle;
 mod auto_failover;

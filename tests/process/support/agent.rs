@@ -5,8 +5,17 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use nix::sys::signal::Signal;
+use serde_json::json;
 
 use coffer_testkit::WithoutCloud;
+use coffer_testkit::cluster::Node;
+
+/// Mounts an authority that issues certificates at `pki/issue/web`.
+pub fn enable_pki(node: &Node, root: &str) {
+    node.put_ok("sys/mounts/pki", root, &json!({"type": "pki"}));
+    node.put_ok("pki/root/generate/internal", root, &json!({"common_name": "root", "key_type": "ec", "ttl": "700h"}));
+    node.put_ok("pki/roles/web", root, &json!({"allow_any_name": true, "key_type": "ec"}));
+}
 
 /// A running agent. Its log is next to its configuration.
 pub struct Agent {
