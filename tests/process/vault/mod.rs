@@ -1,5 +1,6 @@
 //! Tests beside real Vault and OpenBao: `make test SUITE=vault`.
 
+mod agents;
 mod consumers;
 mod moto {
     mod mount_identity;
