@@ -10,7 +10,7 @@ use super::config::{Config, Role};
 use super::render::Plan;
 use super::run::{self, Setup};
 use coffer_cli::{self as cli, AGENT_FLAGS, Connection, Flag, HTTP_FLAGS, Parsed, environment};
-use coffer_telemetry::Logs;
+use coffer_telemetry::{LogOptions, Logs};
 
 /// Flags of Vault's agent that the help doesn't list.
 const UNLISTED: &[Flag] = &[
@@ -22,8 +22,7 @@ const UNLISTED: &[Flag] = &[
 ];
 
 /// Flags that are accepted without effect. Their use logs a warning.
-const IGNORED: &[&str] =
-    &["agent-address", "combine-logs", "log-rotate-bytes", "log-rotate-duration", "log-rotate-max-files", "unlock-key", "wrap-ttl"];
+const IGNORED: &[&str] = &["agent-address", "combine-logs", "unlock-key", "wrap-ttl"];
 
 /// Flags that promise that no request is sent.
 const REFUSED: &[&str] = &["output-curl-string", "output-policy"];
@@ -57,7 +56,8 @@ fn start(role: Role, name: &str, words: &[String], cloud: CloudAccess) -> Result
     // The configuration sets response wrapping for each part.
     let connection = Connection { wrap_ttl: None, ..connect(config.login_server())? };
     let template_namespace = connect(config.template_server())?.namespace;
-    let logs = Logs::start(&config.log.options()).map_err(|error| error.to_string())?;
+    let file_name = if role == Role::Proxy { "proxy.log" } else { "agent.log" };
+    let logs = Logs::start(&LogOptions { file_name, ..config.log.options() }).map_err(|error| error.to_string())?;
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
@@ -116,6 +116,11 @@ fn read(role: Role, parsed: &Parsed) -> Result<(Config, Plan), String> {
         config.log.set_format(&name, &text).map_err(|error| error.to_string())?;
     }
     config.log.file = parsed.text("log-file").map(PathBuf::from).or(config.log.file);
+    for flag in ["log-rotate-bytes", "log-rotate-duration", "log-rotate-max-files"] {
+        if let Some(text) = parsed.text(flag) {
+            config.log.set_rotation(&format!("-{flag}"), text).map_err(|error| error.to_string())?;
+        }
+    }
     let plan = Plan::read(&config)?;
     Ok((config, plan))
 }

@@ -173,6 +173,7 @@ impl Config {
         self.pid_file = fields.text("pid_file")?.map(PathBuf::from).or(self.pid_file.take());
         self.exit_after_auth |= fields.flag("exit_after_auth")?.unwrap_or(false);
         self.log.merge(&mut fields)?;
+        self.log.merge_rotation(&mut fields)?;
         self.closes_idle.merge(&mut fields)?;
         if fields.flag("disable_mlock")? == Some(false) {
             self.warnings.push("disable_mlock = false has no effect: the agent does not lock its memory".to_owned());

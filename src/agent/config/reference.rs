@@ -13,6 +13,9 @@ pub const STANZAS: &[StanzaKeys] = &[
             key("log_level", "info", "`trace`, `debug`, `info`, `warn` or `error`. Reloaded on SIGHUP"),
             key("log_format", "standard", "`standard` or `json`"),
             key("log_file", "", "File that receives a copy of standard error. Reopened on SIGHUP"),
+            key("log_rotate_bytes", "0", "Size at which `log_file` is rotated. 0: no limit. `-log-rotate-bytes`"),
+            key("log_rotate_duration", "0", "Time after which it is rotated. 0: no limit. `-log-rotate-duration`"),
+            key("log_rotate_max_files", "0", "Number of rotated files to keep. 0: all, -1: none. `-log-rotate-max-files`"),
             key(
                 "disable_keep_alives",
                 "",

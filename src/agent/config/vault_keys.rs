@@ -21,10 +21,10 @@ const KEYS: &[Keys] = &[
     Keys {
         file: "@",
         work: "exit_after_auth pid_file log_level='warn' log_format='json' log_file disable_idle_connections='caching'
-            disable_keep_alives='templating' cache={}",
+            disable_keep_alives='templating' cache={} log_rotate_bytes log_rotate_duration log_rotate_max_files",
         hold: "disable_mlock",
         refused: "default_max_request_duration",
-        warn: "disable_mlock=false log_rotate_bytes log_rotate_duration log_rotate_max_files log_requests_level cluster_name",
+        warn: "disable_mlock=false log_requests_level cluster_name",
     },
     Keys {
         file: "vault { @ }",

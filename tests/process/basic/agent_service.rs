@@ -107,18 +107,18 @@ fn verify(folder: &Path, command: &str, setting: &str) -> (bool, String) {
 #[test]
 fn each_flag_and_variable_works_is_refused_or_warns() {
     const ACCEPTED: &str = "-address=http://127.0.0.1:1 -ca-cert=a -ca-path=a -client-cert=a -client-key=a -disable-redirects -header=a=b -mfa=a \
-        -namespace=a -ns=a -non-interactive -policy-override -tls-server-name=a -tls-skip-verify -exit-after-auth -log-file=log \
-        -log-format=json -log-level=warn";
-    const WARNED: &str = "-agent-address=a -combine-logs -log-rotate-bytes=1 -log-rotate-duration=1h -log-rotate-max-files=1 -unlock-key=a \
-        -wrap-ttl=1h VAULT_WRAP_TTL=1h VAULT_SRV_LOOKUP=true";
-    // An error for an invalid value shows that a variable is read.
+        -namespace=a -ns=a -non-interactive -policy-override -tls-server-name=a -tls-skip-verify -exit-after-auth -log-file=./ \
+        -log-format=json -log-level=warn -log-rotate-bytes=1000 -log-rotate-duration=1h -log-rotate-max-files=1";
+    const WARNED: &str = "-agent-address=a -combine-logs -unlock-key=a -wrap-ttl=1h VAULT_WRAP_TTL=1h VAULT_SRV_LOOKUP=true";
+    // An error for an invalid value shows that a setting is read.
     const REFUSED: &str = "-output-curl-string -output-policy VAULT_ADDR=ftp://a VAULT_CLIENT_TIMEOUT=x VAULT_DISABLE_REDIRECTS=x \
         VAULT_LOG_FORMAT=x VAULT_LOG_LEVEL=x VAULT_MAX_RETRIES=x VAULT_SKIP_VERIFY=x VAULT_COMMAND_DISABLE_IDLE_CONNECTIONS=x \
-        VAULT_COMMAND_DISABLE_KEEP_ALIVES=x";
+        VAULT_COMMAND_DISABLE_KEEP_ALIVES=x VAULT_HEADERS=x VAULT_RATE_LIMIT=x -log-rotate-bytes=x";
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("agent.hcl"), "listener \"unix\" { address = \"socket\" }").unwrap();
     for command in ["agent", "proxy"] {
         assert_eq!(verify(folder.path(), command, ACCEPTED), (true, String::new()));
+        assert!(folder.path().join(format!("{command}.log")).exists());
         for (settings, is_valid) in [(WARNED, true), (REFUSED, false)] {
             for setting in settings.replace("COMMAND", &command.to_uppercase()).split(' ') {
                 let (result, name) = (verify(folder.path(), command, setting), setting.split('=').next().unwrap());
