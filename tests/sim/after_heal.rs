@@ -121,14 +121,14 @@ pub async fn check_partial_tuning(world: &Simulation, primary: usize) -> Result<
     Ok(())
 }
 
-/// A rekey can increase and decrease the number of key shares.
+/// A rekey can increase and decrease the number of key shares, and replace the root key.
 ///
 /// # Errors
 /// If a rekey doesn't succeed in time.
 pub async fn check_rekey(world: &Simulation, cluster: usize) -> Result<(), String> {
-    for numbers in [(3, 2), (1, 1)] {
+    for (numbers, replace_root_key) in [((3, 2), true), ((1, 1), false)] {
         let end = now() + RECOVERY_TIMEOUT;
-        while !seal::rekey_to(world, cluster, numbers, false, None).await {
+        while !seal::rekey_to(world, cluster, numbers, replace_root_key, None).await {
             if now() > end {
                 return Err(format!("rekeying cluster {cluster} to {numbers:?} shares failed"));
             }

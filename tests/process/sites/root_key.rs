@@ -167,6 +167,10 @@ fn no_root_key_is_replaced_while_a_stolen_site_may_have_the_certificate_of_a_mem
     let members = report("stolen").1["data"]["members"].clone();
     assert_eq!((&members["away"]["exposed"], &members["filtered"]["exposed"]), (&json!(true), &json!(false)), "{members}");
     assert_eq!(members["filtered"]["fingerprint"], performance::status(&filtered.nodes[0])["site_fingerprint"]);
+    let challenge = |node: &Node| node.put("sys/storage/raft/bootstrap/challenge", "", &json!({ "server_id": "new" })).unwrap();
+    for site in [node, &filtered.nodes[0]] {
+        wait_until("the site admits no node", TIMEOUT, || challenge(site).1.to_string().contains("no node can join"));
+    }
     let (code, refusal) = begin(node, &root, REKEY);
     assert!(code == 503 && refusal.to_string().contains(r#"the certificate of \"away\""#), "{code} {refusal}");
     let unverified = node.put("sys/rekey/init", &root, &json!({ "secret_shares": 1, "secret_threshold": 1 })).unwrap();
@@ -179,6 +183,7 @@ fn no_root_key_is_replaced_while_a_stolen_site_may_have_the_certificate_of_a_mem
     put(primary.active(), &root, "after", "after");
     for site in [&away, &filtered] {
         wait_for_value(&site.nodes[0], &site.token, "after");
+        assert_eq!(challenge(&site.nodes[0]).0, 200);
     }
     assert_eq!(primary.active().get(&format!("{API}/primary/compromised"), &root).unwrap().1["data"]["root_key_exposed"], false);
 }

@@ -125,7 +125,8 @@ impl Replication {
         }
         if dry_run::is_requested(call)? {
             return Ok(dry_run::instead_of(reply.warn(format!(
-                "The secondary {id:?} receives no more updates, and keeps its current data. Connecting it again needs a new activation token."
+                "The secondary {id:?} receives no more updates, and keeps its current data and keys. Connecting it again needs a new \
+                 activation token. If it was stolen, use `site remove -compromised` instead."
             ))));
         }
         txn.delete(keys::secondary(self.log, &id));

@@ -121,6 +121,12 @@ impl Seal {
     /// Returns the key that encrypts the challenges of joining nodes. Only the cluster's shares or its unsealer lead to that key.
     pub(in super::super) fn join_cipher(&self) -> Result<AeadKey, EngineError> {
         let mut txn = self.ctx().begin().map_err(internal)?;
+        // A stolen site has the join key, and a node would receive the next root key.
+        if txn.exists(&keys::exposed_keys())? {
+            return Err(EngineError::Unavailable(
+                "no node can join until the root key is replaced, because a site was compromised".to_owned(),
+            ));
+        }
         let key = match auto_key(&mut txn)? {
             Some(key) => Some(key.join_key()),
             None => txn.get(&keys::join_key())?,

@@ -91,6 +91,7 @@ impl JoinHandler {
             ChallengeResult::Wrong => return Err(EngineError::invalid("invalid answer given")),
             ChallengeResult::Unexpected => return Err(EngineError::invalid("no expected answer for the server id provided")),
         }
+        let cipher = self.seal.join_cipher()?;
         let id = NodeId::of_name(&member.name);
         let status = self.ctx.raft.status().borrow().clone();
         if status.peers.iter().any(|peer| peer.id == id && peer.member.name != member.name) {
@@ -113,7 +114,7 @@ impl JoinHandler {
         let identity = authority.issue(&PeerId::Node(member.name.clone()), now, self.seal.identity().life());
         let identity = identity.map_err(|error| EngineError::Invalid(error.to_string()))?;
         let identity = zeroize::Zeroizing::new(serde_json::to_vec(&identity).expect("texts are JSON"));
-        let identity = self.seal.join_cipher()?.encrypt(self.ctx.entropy.as_ref(), IDENTITY_CONTEXT, &identity);
+        let identity = cipher.encrypt(self.ctx.entropy.as_ref(), IDENTITY_CONTEXT, &identity);
         let peers: Vec<Value> = status
             .peers
             .iter()
