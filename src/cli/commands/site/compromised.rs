@@ -1,6 +1,6 @@
 //! `site remove -compromised`: removes a stolen site, ends its access, and lists what the operator must still replace.
 //!
-//! The stolen site is never called, and each other site confirms its new certificate through its own API.
+//! The stolen site never receives the token, and each other site confirms its new certificate through its own API.
 
 use serde_json::{Value, json};
 
