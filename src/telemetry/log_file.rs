@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::Mutex;
 
-/// When a log file is renamed to `NAME-NANOSECONDS.EXTENSION`. Default: never.
+/// Limits at which a log file is renamed to `NAME-NANOSECONDS.EXTENSION`. By default, there are none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogRotation {
     /// Size at which a new file begins.

@@ -1,4 +1,4 @@
-//! What stolen sites have, until the root key is replaced.
+//! The record of stolen sites and exposed certificates. A replacement of the root key deletes it.
 
 use std::collections::BTreeSet;
 
