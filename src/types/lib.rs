@@ -6,6 +6,7 @@ mod address;
 mod boolean;
 mod cidr;
 pub mod control_group;
+pub mod drill;
 mod exact_numbers;
 mod feature;
 pub mod hcl;

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use coffer_health::{Kind, Report, SiteState};
 use coffer_types::Ttl;
+use coffer_types::drill::{MOUNT, MOUNT_DESCRIPTION};
 use serde_json::json;
 
 use super::health::describe;
@@ -33,9 +34,6 @@ pub const COMMANDS: &[Command] = &[Command {
     run: drill,
 }];
 
-/// A KV mount for the test writes, which exists only during the command.
-const MOUNT: &str = "coffer-drill";
-const MOUNT_DESCRIPTION: &str = "Test writes of coffer site drill";
 /// The server's delay before the silence, and a second for the clocks of its nodes.
 const START_DELAY: Duration = Duration::from_secs(4);
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);

@@ -7,7 +7,7 @@ use crate::mounts::Router;
 use coffer_barrier::{Keyring, PORTABLE_ROWS, decrypt_value};
 use coffer_sdk::MountClass;
 use coffer_state_machine::{Op, WalLog};
-use coffer_types::{KeyPrefix, NamespaceId, RowKey, Scope, Secret, Timestamp};
+use coffer_types::{KeyPrefix, NamespaceId, RowKey, Scope, Secret, Timestamp, drill};
 
 pub(super) const NAMESPACES: &str = "sys/namespaces/";
 /// Followed by the hash of a token that was revoked or spent.
@@ -100,6 +100,7 @@ pub(super) fn identity_index(row: &str) -> Option<&'static str> {
 pub(super) fn name_writes(ops: Vec<Op>, at: Timestamp, mounts: &Router, keyring: &Keyring) -> Vec<(String, Op)> {
     let plaintext = |op: &Op| op.value().and_then(|value| decrypt_value(keyring, op.key(), value).ok());
     let ops = ops.into_iter().filter(|op| match op.key().scope {
+        Scope::Shared if is_test_write(op.key(), mounts) => false,
         Scope::Shared if portable::id_of_row(&op.key().path).is_none() => true,
         Scope::Shared => plaintext(op).is_some_and(|value| is_worth_keeping(op.key(), Some(&value)) && !is_expired_token(&value, at)),
         _ => is_worth_keeping(op.key(), plaintext(op).as_ref()),
@@ -117,6 +118,14 @@ pub(super) fn name_writes(ops: Vec<Op>, at: Timestamp, mounts: &Router, keyring:
         }
     }
     named
+}
+
+/// A drill of the primary may interrupt one of its own writes, which needs no operator.
+fn is_test_write(key: &RowKey, mounts: &Router) -> bool {
+    let mounted = key.path.split_once('/').and_then(|(id, _)| mounts.by_id(id));
+    mounted.is_some_and(|mounted| {
+        mounted.mount.path.strip_suffix('/') == Some(drill::MOUNT) && mounted.row.description == drill::MOUNT_DESCRIPTION
+    })
 }
 
 /// The successor may have renewed a portable token that has expired here.

@@ -1,14 +1,15 @@
 //! Setting writes aside, and the endpoints for it: clusters in memory, without streams.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use serde_json::{Value, json};
 
 use crate::replication::controller::tests::{primary, promote, secondary, write};
 use crate::replication::tests::{active, post};
-use crate::testing::TestCore;
+use crate::testing::{NoPrimary, TestCore};
 use coffer_sdk::Operation;
-use coffer_types::{KeyPrefix, Scope, WalIndex};
+use coffer_types::{KeyPrefix, Scope, WalIndex, drill};
 
 const DIVERGENCE: &str = "sys/replication/performance/divergence";
 
@@ -97,5 +98,26 @@ async fn an_incomplete_history_takes_no_name_from_an_entity() {
         });
         let result = divergence.take_over(&mut divergence.begin().unwrap(), &serde_json::from_value(request).unwrap()).unwrap();
         assert_eq!(result.taken.is_empty(), has_unlisted_writes, "{:?}", result.refused);
+    }
+}
+
+#[tokio::test]
+async fn the_test_writes_of_a_drill_are_not_set_aside() {
+    for (description, expected) in [(drill::MOUNT_DESCRIPTION, Vec::new()), ("an operator's", vec!["coffer-drill/1"])] {
+        let old = TestCore::linked(coffer_engines::ALL, 31, Arc::new(NoPrimary)).await;
+        post(&old, "primary/enable", json!({})).await.unwrap();
+        active(&old).await;
+        old.call(Operation::Update, "sys/mounts/coffer-drill", json!({"type": "kv", "description": description})).await.unwrap();
+        let (next, line) = secondary(&old, "eu", 32).await;
+        line.is_down.store(true, Ordering::Relaxed);
+        old.call(Operation::Update, "coffer-drill/1", json!({"number": 1})).await.unwrap();
+        promote(&next).await;
+        post(&old, "primary/demote", json!({})).await.unwrap();
+        active(&old).await;
+
+        let reconciler = &old.core.replication().reconciler;
+        reconciler.preserve_diverged_writes(&next.core.replication().reconciler.encode_promotions(), &[], WalIndex(0)).await.unwrap();
+        assert_eq!(listed(&old).await, expected);
+        assert_eq!(reconciler.count_diverged_writes(), expected.len() as u64);
     }
 }
