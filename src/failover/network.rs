@@ -89,6 +89,12 @@ fn unreachable(result: Result<Reply, String>) -> Unreachable<Types> {
     Unreachable::from_string(result.err().unwrap_or_else(|| "unexpected response".to_owned()))
 }
 
+/// openraft's limits cover one round trip on an idle line. A site also commits a vote or an entry, and a thin line may have a queue.
+/// Late responses still count.
+fn patient_limit(option: &RPCOption) -> Duration {
+    option.hard_ttl() * 4
+}
+
 impl Peer {
     async fn send(&self, request: Request, limit: Duration) -> Result<Reply, String> {
         let Self(network, target) = self;
@@ -103,7 +109,7 @@ impl Peer {
     }
 
     async fn request_vote(&self, request: Request, option: &RPCOption) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        match self.send(request, option.hard_ttl()).await {
+        match self.send(request, patient_limit(option)).await {
             Ok(Reply::Vote(response)) => Ok(response),
             other => Err(unreachable(other).into()),
         }
@@ -118,8 +124,7 @@ impl RaftNetworkV2<Types> for Peer {
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendResult<Types>, RPCError<Types>> {
-        // The limit is that of a heartbeat, but entries are also committed within the receiving cluster.
-        match self.send(Request::Append(rpc.clone()), option.hard_ttl() * 4).await {
+        match self.send(Request::Append(rpc.clone()), patient_limit(&option)).await {
             Ok(Reply::Append(response)) => response.into_result(&rpc).ok_or_else(|| Unreachable::from_string("unexpected conflict").into()),
             other => Err(unreachable(other).into()),
         }
