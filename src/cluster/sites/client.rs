@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::StreamExt;
+use futures::future::join_all;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::channel::Delivery;
 use super::connection::{Lane, SiteConnection, SiteError};
+use super::pool::LANES;
 use super::route::DIAL_TIMEOUT;
 use super::{NO_RESPONSE, SiteTransport};
 use coffer_core::node::seal::join::JoinTarget;
@@ -108,8 +110,8 @@ impl PrimaryClient for SiteClient {
     }
 
     async fn prepare_to_follow(&self, addrs: &[String], identity: &PeerCredentials) {
-        // After a failure, the link and the first write dial for themselves.
-        let _ = tokio::join!(self.transport.connect(addrs, identity, Lane::Stream), self.transport.connect(addrs, identity, Lane::Data));
+        // After a failure, the first call of each lane dials for itself.
+        join_all(LANES.map(|lane| self.transport.connect(addrs, identity, lane))).await;
     }
 
     async fn bootstrap(&self, addrs: &[String], identity: &PeerCredentials) -> Result<BootstrapPackage, String> {

@@ -14,7 +14,7 @@ use super::route::Route;
 use coffer_crypto::cert::PeerCredentials;
 use coffer_types::host_and_port;
 
-const LANES: [Lane; 3] = [Lane::Control, Lane::Data, Lane::Stream];
+pub(super) const LANES: [Lane; 3] = [Lane::Control, Lane::Data, Lane::Stream];
 /// A lane is closed after one to two such periods without a call, unless a replication link to its site is open.
 const IDLE_PERIOD: Duration = Duration::from_secs(120);
 

@@ -25,9 +25,13 @@ impl Peers {
         if theirs.set == ours.set { Ok(theirs) } else { Err(FenceError::Refused("it has left the replication set".to_owned())) }
     }
 
-    fn identity_for(&self, site: &Site) -> Result<PeerCredentials, FenceError> {
+    fn credentials(&self) -> Result<MemberCredentials, FenceError> {
         let credentials = self.site.begin().ok().and_then(|mut txn| MemberCredentials::read(&mut txn, self.log).ok()?);
-        let credentials = credentials.ok_or_else(|| FenceError::Unreachable(NO_CREDENTIALS.to_owned()))?;
+        credentials.ok_or_else(|| FenceError::Unreachable(NO_CREDENTIALS.to_owned()))
+    }
+
+    fn identity_for(&self, site: &Site) -> Result<PeerCredentials, FenceError> {
+        let credentials = self.credentials()?;
         let mut identity = credentials.for_site(site);
         if self.site.is_dr() {
             // A promoted DR secondary has taken over the authority that issued this certificate.
@@ -58,9 +62,10 @@ impl Peers {
         self.primary_client.connect(&site.cluster_addrs, &identity).await
     }
 
+    /// Opens the connections of a secondary of `site`. They are pooled by credentials, so these must equal those of [`KnownPrimary`].
     pub async fn prepare_to_follow(&self, site: &Site) {
-        if let Ok(identity) = self.identity_for(site) {
-            self.primary_client.prepare_to_follow(&site.cluster_addrs, &identity).await;
+        if let Ok(credentials) = self.credentials() {
+            self.primary_client.prepare_to_follow(&site.cluster_addrs, &credentials.for_site(site)).await;
         }
     }
 
