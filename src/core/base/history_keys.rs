@@ -13,6 +13,7 @@ use coffer_types::{KeyPrefix, RowKey, Scope, Timestamp};
 pub const OWN: &str = "sys/history/";
 const CHANGES: &str = "sys/history/change/";
 const HORIZONS: &str = "sys/history/horizon/";
+const OMISSIONS: &str = "sys/history/omission/";
 
 const STAMP_CHARS: usize = 16;
 const SEQUENCE_BITS: u32 = 16;
@@ -75,6 +76,11 @@ pub fn horizons(scope: Scope) -> KeyPrefix {
     KeyPrefix::new(scope, HORIZONS)
 }
 
+/// Exists while the [`horizon`] of a partition only stands for omitted creations, and earlier former values remain.
+pub fn omission(scope: Scope, partition: &str) -> RowKey {
+    RowKey::of_parts(scope, &[OMISSIONS, partition])
+}
+
 /// The value that `row` had before the change `stamp`. The separator keeps these keys in the order of their rows.
 pub fn former_value(row: &RowKey, stamp: Stamp) -> RowKey {
     RowKey::new(row.scope, format!("{FORMER_VALUES}{}\0{stamp}", row.path))
@@ -124,5 +130,5 @@ pub fn partition_of_history_row(path: &str) -> Option<&str> {
     if let Some((row, _)) = split_former_value(path) {
         return Some(partition(row));
     }
-    split_change(path).map(|(_, partition)| partition).or_else(|| path.strip_prefix(HORIZONS))
+    split_change(path).map(|(_, partition)| partition).or_else(|| path.strip_prefix(HORIZONS)).or_else(|| path.strip_prefix(OMISSIONS))
 }

@@ -7,7 +7,8 @@ use serde_json::Value;
 
 use super::objects::CoreObject;
 use super::objects::kinds::{core_row_kind, engine_row_kind};
-use super::{History, HistoryReader, SCOPES};
+use super::reader::Coverage;
+use super::{History, HistoryReader};
 use crate::access::mfa::rows::MfaMethod;
 use crate::access::policy::Acl;
 use crate::base::history_keys::Stamp;
@@ -63,6 +64,15 @@ pub(super) fn is_below(path: &str, prefix: &str) -> bool {
     folder.is_empty() || path.strip_prefix(folder).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
+/// The effect of the byte limit on a mount, or on a namespace's `sys/`.
+pub(crate) struct Shortening {
+    pub path: String,
+    /// The time from which it has all changes.
+    pub start: Timestamp,
+    /// The time from which it lacks only the creation of objects.
+    pub values_start: Timestamp,
+}
+
 /// The history as one request sees it.
 pub(crate) struct Catalog<'a> {
     pub(super) history: &'a History,
@@ -112,13 +122,17 @@ impl<'a> Catalog<'a> {
         Ok(self.reader.former_json::<NamespaceRow>(&own_row, changed)?.is_some_and(|row| row.id == own.id))
     }
 
-    /// Returns the paths whose history the byte limit has shortened, with its beginning.
-    pub fn shortened(&mut self, scopes: &[Scope]) -> Result<Vec<(String, Timestamp)>, BarrierError> {
+    /// Returns the paths whose history the byte limit has shortened.
+    pub fn shortened(&mut self, scopes: &[Scope]) -> Result<Vec<Shortening>, BarrierError> {
         let mut shortened = Vec::new();
         for &scope in scopes {
             for (partition, horizon) in self.reader.horizons(scope)? {
                 let Some(path) = self.partition_path(&partition)? else { continue };
-                shortened.push((self.call.mount.namespace.relative(&path).to_owned(), horizon.time()));
+                shortened.push(Shortening {
+                    path: self.call.mount.namespace.relative(&path).to_owned(),
+                    start: horizon.time(),
+                    values_start: self.reader.start_of(scope, &partition, Coverage::Values)?.time(),
+                });
             }
         }
         Ok(shortened)
@@ -180,7 +194,7 @@ impl<'a> Catalog<'a> {
     }
 
     fn open_disabled(&self, id: &str) -> Result<Option<MountedEngine>, BarrierError> {
-        for scope in SCOPES {
+        for scope in [Scope::Shared, Scope::Local] {
             if let Some(tombstone) = self.reader.get_json::<MountTombstone>(&keys::mount_tombstone(scope, id))?
                 && let Some(namespace) = self.namespace(&tombstone.namespace)?
             {
@@ -212,7 +226,7 @@ impl<'a> Catalog<'a> {
     }
 
     fn core_object(&self, row: &RowKey) -> Result<Option<Object>, BarrierError> {
-        let Some(((kind, name), (namespace_id, rest))) = core_row_kind(&row.path).zip(keys::split_namespace(&row.path)) else {
+        let Some(((kind, name), (namespace_id, rest))) = core_row_kind(row.scope, &row.path).zip(keys::split_namespace(&row.path)) else {
             return Ok(None);
         };
         let RowKind::Object(phase, kind) = kind else {
@@ -224,6 +238,7 @@ impl<'a> Catalog<'a> {
             CoreObject::Plain(folder) | CoreObject::Final(folder) | CoreObject::Quota(folder) => {
                 self.locate(&namespace_id, &[folder, name].concat(), None)?
             }
+            CoreObject::SnapshotSchedule => self.locate(&namespace_id, &format!("sys/storage/raft/snapshot-auto/config/{name}"), None)?,
             CoreObject::OidcKey => self.locate(&namespace_id, &format!("identity/oidc/key/{name}"), None)?,
             CoreObject::OidcClient => self.locate(&namespace_id, &format!("identity/oidc/client/{name}"), None)?,
             CoreObject::MfaMethod => {

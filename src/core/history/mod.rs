@@ -23,7 +23,7 @@ mod undo;
 
 use std::sync::Arc;
 
-pub(crate) use catalog::Catalog;
+pub(crate) use catalog::{Catalog, Shortening};
 pub(crate) use config::HistoryConfig;
 pub(crate) use listing::list_changes;
 pub(crate) use objects::UndoOptions;
@@ -43,7 +43,7 @@ use recorder::StampClock;
 use retention::Usage;
 
 /// The scopes that have history.
-pub(crate) const SCOPES: [Scope; 2] = [Scope::Shared, Scope::Local];
+pub(crate) const SCOPES: [Scope; 3] = [Scope::Shared, Scope::Local, Scope::Node];
 
 /// The history of this cluster.
 pub struct History {

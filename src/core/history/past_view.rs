@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use super::objects::kinds::{core_row_kind, engine_row_kind};
+use super::reader::Coverage;
 use super::rows::FormerState;
 use super::{History, HistoryReader, SCOPES};
 use crate::base::history_keys::{self, Stamp};
@@ -41,9 +42,18 @@ fn as_storage_error(error: BarrierError) -> StorageError {
 impl History {
     /// Starts a transaction on the state before the change `before`. It reads the core's rows, and these rows of an engine.
     pub(crate) fn begin_before(&self, txn: &Txn, before: Stamp, engine_rows: HistoryRows) -> Result<Txn, EngineError> {
+        self.begin_past(txn, before, engine_rows, Coverage::Complete)
+    }
+
+    /// As [`Self::begin_before`], but rows may appear whose creation the byte limit has omitted.
+    pub(super) fn begin_for_undo(&self, txn: &Txn, before: Stamp, engine_rows: HistoryRows) -> Result<Txn, EngineError> {
+        self.begin_past(txn, before, engine_rows, Coverage::Values)
+    }
+
+    fn begin_past(&self, txn: &Txn, before: Stamp, engine_rows: HistoryRows, coverage: Coverage) -> Result<Txn, EngineError> {
         let reader = self.reader(txn)?;
         let starts = SCOPES.map(|scope| self.start(&reader, scope).ok());
-        Ok(txn.fork_on(Arc::new(PastView { reader, before, starts, engine_rows })))
+        Ok(txn.fork_on(Arc::new(PastView { reader, before, starts, engine_rows, coverage })))
     }
 }
 
@@ -51,18 +61,20 @@ struct PastView {
     reader: HistoryReader,
     before: Stamp,
     /// For each of [`SCOPES`].
-    starts: [Option<Stamp>; 2],
+    starts: [Option<Stamp>; SCOPES.len()],
     engine_rows: HistoryRows,
+    coverage: Coverage,
 }
 
 impl PastView {
     fn check_covered(&self, scope: Scope, path: &str) -> Result<(), StorageError> {
-        let core_kind = core_row_kind(path).map(|(kind, _)| kind.without_undo());
-        let kind = core_kind.or_else(|| engine_row_kind(self.engine_rows, path).map(|(kind, _)| kind.without_undo()));
+        let core_kind = core_row_kind(scope, path).map(|(kind, _)| kind.without_undo());
+        let kind = core_kind
+            .or_else(|| engine_row_kind(self.engine_rows, path).filter(|_| scope != Scope::Node).map(|(kind, _)| kind.without_undo()));
         let index = SCOPES.iter().position(|other| *other == scope).filter(|_| kind.is_some());
         let start = index.and_then(|index| self.starts[index]).ok_or_else(|| not_retained(NO_HISTORY))?;
-        let horizon = self.reader.horizon(scope, history_keys::partition(path)).map_err(as_storage_error)?;
-        let start = start.max(horizon.unwrap_or_default());
+        let horizon = self.reader.start_of(scope, history_keys::partition(path), self.coverage).map_err(as_storage_error)?;
+        let start = start.max(horizon);
         if self.before < start {
             return Err(not_retained(format!("the history of this path begins at {} at this site", start.time().rfc3339())));
         }

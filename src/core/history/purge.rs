@@ -30,12 +30,11 @@ pub(crate) struct PurgePage {
 pub(crate) fn purge(
     catalog: &mut Catalog<'_>,
     txn: &mut Txn,
-    scope: Scope,
+    scopes: &[Scope],
     selection: &Selection,
     start: Position,
 ) -> Result<PurgePage, EngineError> {
-    let scopes = [scope];
-    let mut scan = ChangeScan::new(&catalog.reader, &scopes, selection, start);
+    let mut scan = ChangeScan::new(&catalog.reader, scopes, selection, start);
     let mut page = PurgePage::default();
     while txn.bytes_written() < PAGE_BYTES_MAX
         && let Some(change) = scan.next_change()?

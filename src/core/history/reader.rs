@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 
-use super::rows::{ChangeKind, ChangeRecord, FormerState, FormerValue, Window};
+use super::rows::{ChangeKind, ChangeRecord, FormerState, FormerValue, Omission, Window};
 use crate::base::history_keys::{self, Stamp};
 use crate::base::{NodeContext, WriteError};
 use coffer_barrier::{BarrierError, Keyring, Txn, decrypt_value};
@@ -19,6 +19,15 @@ pub(crate) enum Retention {
     Data,
     /// Only the tombstone, which has the path of its changes.
     Tombstone,
+}
+
+/// The changes that a reader of the past depends on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Coverage {
+    /// All of them. A client must not see a row before its creation.
+    Complete,
+    /// Those that have replaced a value. An undo reads only objects whose change it has found.
+    Values,
 }
 
 #[derive(Clone)]
@@ -51,6 +60,21 @@ impl HistoryReader {
 
     pub(super) fn horizon(&self, scope: Scope, partition: &str) -> Result<Option<Stamp>, BarrierError> {
         self.get_json(&history_keys::horizon(scope, partition))
+    }
+
+    pub(super) fn omission(&self, scope: Scope, partition: &str) -> Result<Option<Omission>, BarrierError> {
+        let horizon = self.horizon(scope, partition)?;
+        let omission: Option<Omission> = self.get_json(&history_keys::omission(scope, partition))?;
+        Ok(omission.filter(|omission| Some(omission.horizon) == horizon))
+    }
+
+    /// Returns the first stamp from which the byte limit has left a partition with this `coverage`.
+    pub(super) fn start_of(&self, scope: Scope, partition: &str, coverage: Coverage) -> Result<Stamp, BarrierError> {
+        let Some(horizon) = self.horizon(scope, partition)? else { return Ok(Stamp(0)) };
+        Ok(match coverage {
+            Coverage::Complete => horizon,
+            Coverage::Values => self.omission(scope, partition)?.map_or(horizon, |omission| omission.values_start),
+        })
     }
 
     /// Returns the partitions that the byte limit has shortened, with their horizons.

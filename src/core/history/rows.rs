@@ -17,6 +17,14 @@ pub(super) struct Window {
     pub full_start: Option<Stamp>,
 }
 
+/// States that a partition lacks only creations of new rows between `values_start` and its horizon.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Omission {
+    pub values_start: Stamp,
+    /// Release 0.2.0 moves a horizon without this row, which then doesn't apply.
+    pub horizon: Stamp,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum ChangeKind {

@@ -37,7 +37,7 @@ pub const COMMANDS: &[Command] = &[Command {
         Flag::switch("include-undos", "Take back the writes of earlier undos too."),
         Flag::list("include-credentials", "Path whose former password, key, role ID or min_decryption_version returns too. Repeatable."),
         Flag::pairs("mount-paths", "FORMER=NEW: restore a disabled mount at another path. Repeatable."),
-        Flag::switch("local", "Undo only the changes in this site's local mounts."),
+        Flag::switch("local", "Undo only the changes in this site's local mounts, autopilot and snapshot schedules."),
     ],
     prints: OutputKind::Format,
     run: undo,

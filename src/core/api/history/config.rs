@@ -25,7 +25,7 @@ pub(super) fn read(api: &HistoryApi, call: &Call<'_>, txn: &mut Txn) -> Result<R
     let config = HistoryConfig::read(txn)?;
     let mut catalog = api.catalog(call, txn)?;
     let start = api.history.start(&catalog.reader, Scope::Shared).ok();
-    let shortened = catalog.shortened(&SCOPES)?.into_iter().map(|(path, start)| (path, start.rfc3339().into()));
+    let shortened = catalog.shortened(&SCOPES)?.into_iter().map(|shortening| (shortening.path, shortening.start.rfc3339().into()));
     Ok(Reply::json(json!({
         "retention": config.retention_secs,
         "max_bytes": config.max_bytes,

@@ -1,6 +1,6 @@
 //! `sys/history`: lists, undoes and purges changes.
 //!
-//! The primary undoes and purges shared data. Each site does so for its local mounts, at `sys/history/local`.
+//! The primary undoes and purges shared data. Each site does so for its local mounts and its own settings, at `sys/history/local`.
 
 mod config;
 
@@ -14,7 +14,7 @@ use crate::access::policy::PolicyStore;
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::history_keys::Stamp;
 use crate::base::{NodeContext, SystemApi, SystemEndpoint};
-use crate::history::{self, Catalog, History, Position, SCOPES, Selection, UndoCursor, UndoOptions, UndoRun};
+use crate::history::{self, Catalog, History, Position, SCOPES, Selection, Shortening, UndoCursor, UndoOptions, UndoRun};
 use crate::jobs::{Job, JobStore};
 use crate::mounts::MountPath;
 use crate::replication::Replication;
@@ -71,22 +71,32 @@ static ENDPOINTS: &[Endpoint] = &[
         .spans_mounts()
         .fields(UNDO)
         .rejects_unknown_fields(),
-    Endpoint::new("history/local/undo", &[Update], "Undoes one page of the selected changes in local mounts.", SyncHandler(undo))
-        .spans_mounts()
-        .fields(UNDO)
-        .rejects_unknown_fields()
-        .writes(WriteScope::Local),
+    Endpoint::new(
+        "history/local/undo",
+        &[Update],
+        "Undoes one page of the selected changes in local mounts and in this cluster's settings.",
+        SyncHandler(undo),
+    )
+    .spans_mounts()
+    .fields(UNDO)
+    .rejects_unknown_fields()
+    .writes(WriteScope::Local),
     Endpoint::new("history/purge", &[Update], "Removes one page of the former values at a path.", SyncHandler(purge))
         .spans_mounts()
         .fields(Fields::Typed(&[PAGE]))
         .rejects_unknown_fields()
         .access(Access::Sudo),
-    Endpoint::new("history/local/purge", &[Update], "Removes one page of the former values in local mounts.", SyncHandler(purge))
-        .spans_mounts()
-        .fields(Fields::Typed(&[PAGE]))
-        .rejects_unknown_fields()
-        .access(Access::Sudo)
-        .writes(WriteScope::Local),
+    Endpoint::new(
+        "history/local/purge",
+        &[Update],
+        "Removes one page of the former values in local mounts and in this cluster's settings.",
+        SyncHandler(purge),
+    )
+    .spans_mounts()
+    .fields(Fields::Typed(&[PAGE]))
+    .rejects_unknown_fields()
+    .access(Access::Sudo)
+    .writes(WriteScope::Local),
 ];
 
 /// `sys/history` and `sys/config/history`.
@@ -118,9 +128,15 @@ impl HistoryApi {
         selection: &Selection,
     ) -> Result<Vec<String>, EngineError> {
         let scope = scopes[0];
-        let mut starts = catalog.shortened(scopes)?;
-        starts.retain(|(path, _)| path.ends_with("sys/") || selection.overlaps(&complete(call, path)));
+        let mut starts = Vec::new();
         let mut gaps = Vec::new();
+        let is_selected = |path: &str| path.ends_with("sys/") || selection.overlaps(&complete(call, path));
+        for Shortening { path, start, values_start } in catalog.shortened(scopes)?.into_iter().filter(|found| is_selected(&found.path)) {
+            if start > selection.from.max(values_start) {
+                gaps.push(format!("The history of {path} lacks names that a loop has created before {}. They stay.", start.rfc3339()));
+            }
+            starts.push((path, values_start));
+        }
         if scope == Scope::Shared || catalog.has_local_mounts()? {
             let subject = if scope == Scope::Shared { "this cluster" } else { "this site's local mounts" };
             let start = self.history.start(&catalog.reader, scope)?;
@@ -151,8 +167,8 @@ impl HistoryApi {
     }
 }
 
-fn scope_of(call: &Call<'_>) -> Scope {
-    if call.route.writes == WriteScope::Local { Scope::Local } else { Scope::Shared }
+fn scopes_of(call: &Call<'_>) -> &'static [Scope] {
+    if call.route.writes == WriteScope::Local { &[Scope::Local, Scope::Node] } else { &[Scope::Shared] }
 }
 
 fn complete(call: &Call<'_>, path: &str) -> String {
@@ -216,7 +232,7 @@ fn list(api: &HistoryApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, Engin
 
 fn undo(api: &HistoryApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     call.data().required_text("from")?;
-    let scope = scope_of(call);
+    let scopes = scopes_of(call);
     let selection = selection(api, call, call.now)?;
     let options = UndoOptions {
         is_dry_run: call.data().flag("dry_run")?.unwrap_or(false),
@@ -227,9 +243,9 @@ fn undo(api: &HistoryApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, Engin
     };
     let mut catalog = api.catalog(call, txn)?;
     api.history.check_time(&catalog.reader, Scope::Shared, selection.from)?;
-    let mut gaps = api.gaps(call, &mut catalog, &[scope], &selection)?;
+    let mut gaps = api.gaps(call, &mut catalog, scopes, &selection)?;
     gaps.extend(api.running_jobs(call, &catalog, txn, &selection)?);
-    let page = UndoRun::new(catalog, &selection, &options).run_page(txn, scope, cursor(call, UndoCursor::parse)?)?;
+    let page = UndoRun::new(catalog, &selection, &options).run_page(txn, scopes, cursor(call, UndoCursor::parse)?)?;
     Ok(Reply::json(json!({
         "from": selection.from.rfc3339(),
         "to": selection.to.rfc3339(),
@@ -255,7 +271,7 @@ fn mount_paths(api: &HistoryApi, call: &Call<'_>) -> Result<BTreeMap<String, Str
             return Err(EngineError::Invalid(format!("mount_paths: {:?} cannot return at {:?}", source.full(), target.full())));
         }
         for (site, filter) in api.replication.filters.filters()? {
-            if scope_of(call) == Scope::Shared && filter.selects_mount(&new) && !filter.selects_mount(&former) {
+            if scopes_of(call) == [Scope::Shared] && filter.selects_mount(&new) && !filter.selects_mount(&former) {
                 let (source, target) = (source.full(), target.full());
                 return Err(EngineError::Invalid(format!(
                     "mount_paths: the paths filter of {site:?} excludes {source:?}, but not {target:?}: add that path to the filter first"
@@ -271,7 +287,7 @@ fn purge(api: &HistoryApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, Engi
     call.data().required_text("path")?;
     let selection = selection(api, call, Timestamp(0))?;
     let mut catalog = api.catalog(call, txn)?;
-    let page = history::purge(&mut catalog, txn, scope_of(call), &selection, cursor(call, Position::parse)?)?;
+    let page = history::purge(&mut catalog, txn, scopes_of(call), &selection, cursor(call, Position::parse)?)?;
     Ok(Reply::json(json!({
         "matched": page.has_matched,
         "values": page.values,

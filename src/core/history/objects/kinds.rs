@@ -2,7 +2,7 @@
 
 use super::CoreObject::{
     self, Alias, Entity, Final, Group, ManagedKey, MfaMethod, Mount, MountTombstone, Namespace, NamespaceTombstone, OidcClient, OidcKey,
-    Plain, Plugin, Quota,
+    Plain, Plugin, Quota, SnapshotSchedule,
 };
 use crate::base::keys;
 use crate::mounts::MountTable;
@@ -88,13 +88,20 @@ const CORE_ROWS: &[(&str, RowKind<CoreObject>)] = &[
     ("hold", Exempt(Replication)),
 ];
 
+/// The rows of the scope `Node` that have a history. The others are this cluster's identity, its role and its credentials.
+const CLUSTER_ROWS: &[(&str, RowKind<CoreObject>)] = &[
+    ("autopilot", Object(Phase::Settings, Plain("sys/storage/raft/autopilot/configuration"))),
+    ("snapshot-auto/config/", Object(Phase::Settings, SnapshotSchedule)),
+];
+
 fn with_history<F>(row: Option<(RowKind<F>, &str)>) -> Option<(RowKind<F>, &str)> {
     row.filter(|(kind, _)| !matches!(kind, Exempt(_)))
 }
 
 /// Returns the kind of a row of the core that has a history, and its name in its folder.
-pub(in crate::history) fn core_row_kind(path: &str) -> Option<(RowKind<CoreObject>, &str)> {
-    with_history(find_row(CORE_ROWS, keys::split_namespace(path)?.1))
+pub(in crate::history) fn core_row_kind(scope: Scope, path: &str) -> Option<(RowKind<CoreObject>, &str)> {
+    let rows = if scope == Scope::Node { CLUSTER_ROWS } else { CORE_ROWS };
+    with_history(find_row(rows, keys::split_namespace(path)?.1))
 }
 
 /// As [`core_row_kind`], for an engine that declares `rows`.
@@ -103,13 +110,10 @@ pub(in crate::history) fn engine_row_kind(rows: HistoryRows, path: &str) -> Opti
     with_history(find_engine_row(rows, name))
 }
 
-/// Returns the kind of any row; `None` if it has no history. Rows of the scope `Node` have none.
+/// Returns the kind of any row; `None` if it has no history.
 pub(in crate::history) fn row_kind(mounts: &MountTable, row: &RowKey) -> Result<Option<RowKind<()>>, EngineError> {
-    if row.scope == Scope::Node {
-        return Ok(None);
-    }
-    if row.path.starts_with(keys::OWN) {
-        return Ok(core_row_kind(&row.path).map(|(kind, _)| kind.without_undo()));
+    if row.scope == Scope::Node || row.path.starts_with(keys::OWN) {
+        return Ok(core_row_kind(row.scope, &row.path).map(|(kind, _)| kind.without_undo()));
     }
     let router = mounts.router()?;
     let engine = row.path.split_once('/').and_then(|(mount_id, _)| router.by_id(mount_id)?.engine());

@@ -1,4 +1,6 @@
-//! Undo of quotas, and of the core's keys and clients.
+//! Undo of quotas and snapshot schedules, and of the core's keys and clients.
+
+use serde_json::{Map, Value};
 
 use super::{CoreUndo, restore_row};
 use crate::access::oidc::key_store;
@@ -11,6 +13,8 @@ use crate::mounts::MountPath;
 use coffer_sdk::EngineError;
 use coffer_sdk::undo::UndoOutcome;
 use coffer_types::fields_of;
+
+const BUCKET_CREDENTIALS: [&str; 3] = ["aws_access_key_id", "aws_secret_access_key", "aws_session_token"];
 
 pub(super) fn report_final(undo: &mut CoreUndo<'_>) -> Result<UndoOutcome, EngineError> {
     Ok(match restore_row(undo)? {
@@ -80,4 +84,22 @@ pub(super) fn restore_oidc_client(undo: &mut CoreUndo<'_>) -> Result<UndoOutcome
         undo.current.put_json(index_row(former), &undo.name);
     }
     restore_row(undo)
+}
+
+/// The access key of a bucket stays, because the former one may be revoked by now.
+pub(super) fn restore_snapshot_schedule(undo: &mut CoreUndo<'_>) -> Result<UndoOutcome, EngineError> {
+    let (Some(mut former), Some(current)) = undo.load::<Map<String, Value>>()? else { return restore_row(undo) };
+    let is_same_bucket = ["aws_s3_endpoint", "aws_s3_bucket"].iter().all(|field| former.get(*field) == current.get(*field));
+    let is_same_key = BUCKET_CREDENTIALS.iter().all(|field| former.get(*field) == current.get(*field));
+    if !is_same_bucket || is_same_key || undo.includes_credentials {
+        return restore_row(undo);
+    }
+    former.retain(|field, _| !BUCKET_CREDENTIALS.contains(&field.as_str()));
+    former.extend(current.clone().into_iter().filter(|(field, _)| BUCKET_CREDENTIALS.contains(&field.as_str())));
+    undo.note("its access key stays: name it in include_credentials for the former one");
+    if former == current {
+        return Ok(UndoOutcome::Unchanged);
+    }
+    undo.current.put_json(undo.row.clone(), &former);
+    Ok(UndoOutcome::Restored)
 }

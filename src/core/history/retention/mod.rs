@@ -1,5 +1,6 @@
 //! Bounds the history by age and by bytes. Each cluster trims the scopes that it writes.
 
+mod omission;
 mod thinning;
 mod trim;
 
@@ -30,11 +31,16 @@ type Sizes = BTreeMap<String, u64>;
 pub(super) struct Usage {
     shared: AtomicU64,
     local: AtomicU64,
+    node: AtomicU64,
 }
 
 impl Usage {
     fn of(&self, scope: Scope) -> &AtomicU64 {
-        if scope == Scope::Shared { &self.shared } else { &self.local }
+        match scope {
+            Scope::Shared => &self.shared,
+            Scope::Local => &self.local,
+            Scope::Node => &self.node,
+        }
     }
 
     pub fn add(&self, scope: Scope, bytes: usize) {
@@ -141,7 +147,7 @@ impl History {
         Ok(sizes)
     }
 
-    /// Removes repeated overwrites first, and then the oldest changes of the namespaces with the most history.
+    /// Removes repeated overwrites first. Then the namespaces with the most history lose the new names of a loop, or their oldest changes.
     async fn shrink(&self, scope: Scope, target_bytes: u64) -> Result<(), EngineError> {
         let mut sizes = BTreeMap::new();
         let mut excess = 0;
@@ -164,8 +170,12 @@ impl History {
             && let Some(sizes) = namespaces.values_mut().max_by_key(|sizes| sizes.values().sum::<u64>())
             && let Some((partition, size)) = sizes.iter_mut().filter(|(_, size)| **size > 0).max_by_key(|(_, size)| **size)
         {
-            let freed = self.evict(scope, partition, excess.min(size.div_ceil(2))).await?;
-            tracing::warn!(partition, bytes = freed, "the history has reached max_bytes, removed the oldest changes of a partition");
+            let bytes = excess.min(size.div_ceil(2));
+            let mut freed = self.omit_creations(scope, partition, bytes, *size).await?;
+            if freed == 0 {
+                freed = self.evict(scope, partition, bytes).await?;
+            }
+            tracing::warn!(partition, bytes = freed, "the history has reached max_bytes, removed changes of a partition");
             metrics::counter!("coffer_history_evicted_bytes_total").increment(freed);
             *size = if freed == 0 { 0 } else { size.saturating_sub(freed) };
             excess = excess.saturating_sub(freed);

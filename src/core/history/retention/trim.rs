@@ -2,17 +2,18 @@
 
 use crate::base::history_keys::{self, Stamp};
 use crate::history::History;
-use crate::history::rows::{ChangeRecord, Window};
+use crate::history::rows::{ChangeRecord, Omission, Window};
 use crate::jobs::PagedScan;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::EngineError;
 use coffer_types::{RowKey, Scope};
 
 /// A change record and its former values.
-struct Removal {
-    stamp: Stamp,
-    rows: Vec<RowKey>,
-    bytes: u64,
+pub(super) struct Removal {
+    pub stamp: Stamp,
+    pub record: ChangeRecord,
+    pub rows: Vec<RowKey>,
+    pub bytes: u64,
 }
 
 impl History {
@@ -29,6 +30,7 @@ impl History {
         horizons.retain(|(_, horizon)| *horizon <= before);
         let deleted = self.ctx.write_each(&horizons, |txn, (partition, horizon)| {
             txn.delete(history_keys::horizon(scope, partition));
+            txn.delete(history_keys::omission(scope, partition));
             Ok(advance(txn, *horizon)?)
         });
         deleted.await?;
@@ -38,7 +40,8 @@ impl History {
     /// Removes about `bytes` of a partition. Returns how many.
     pub(super) async fn evict(&self, scope: Scope, partition: &str, bytes: u64) -> Result<u64, EngineError> {
         let advance = |txn: &mut Txn, start: Stamp| {
-            txn.put_json(history_keys::horizon(scope, partition), &start);
+            let horizon = stored_omission(txn, scope, partition)?.horizon;
+            store_omission(txn, scope, partition, Omission { values_start: start, horizon: horizon.max(start) });
             Ok(())
         };
         self.trim(scope, Some(partition), self.next_stamp()?, bytes, advance).await
@@ -77,17 +80,35 @@ impl History {
         Ok(freed)
     }
 
-    fn plan_removal(&self, key: &RowKey, stamp: Stamp, partition: &str) -> Result<Removal, EngineError> {
+    pub(super) fn plan_removal(&self, key: &RowKey, stamp: Stamp, partition: &str) -> Result<Removal, EngineError> {
         let mut txn = self.begin()?;
         let record: ChangeRecord = txn.get_json(key)?.unwrap_or_default();
         let values = record.rows(key.scope, partition).map(|row| history_keys::former_value(&row, stamp));
-        let mut removal = Removal { stamp, rows: Vec::new(), bytes: 0 };
+        let mut rows = Vec::new();
+        let mut bytes = 0;
         for row in values.chain([key.clone()]) {
             if let Some(stored) = txn.stored(&row)? {
-                removal.bytes += (row.path.len() + stored.value.len()) as u64;
-                removal.rows.push(row);
+                bytes += (row.path.len() + stored.value.len()) as u64;
+                rows.push(row);
             }
         }
-        Ok(removal)
+        Ok(Removal { stamp, record, rows, bytes })
+    }
+}
+
+/// Returns the horizon of a partition, and the start of its values. Without an omission, both are equal.
+pub(super) fn stored_omission(txn: &mut Txn, scope: Scope, partition: &str) -> Result<Omission, BarrierError> {
+    let horizon = txn.get_json(&history_keys::horizon(scope, partition))?.unwrap_or_default();
+    let stored: Option<Omission> = txn.get_json(&history_keys::omission(scope, partition))?;
+    Ok(stored.filter(|stored| stored.horizon == horizon).unwrap_or(Omission { values_start: horizon, horizon }))
+}
+
+pub(super) fn store_omission(txn: &mut Txn, scope: Scope, partition: &str, omission: Omission) {
+    txn.put_json(history_keys::horizon(scope, partition), &omission.horizon);
+    let key = history_keys::omission(scope, partition);
+    if omission.values_start < omission.horizon {
+        txn.put_json(key, &omission);
+    } else {
+        txn.delete(key);
     }
 }

@@ -14,6 +14,7 @@ use std::sync::LazyLock;
 
 use serde_json::{Value, json};
 
+use super::SCOPES;
 use crate::base::{NodeState, Response, history_keys, keys};
 use crate::jobs::Job;
 use crate::testing::{TestCore, eventually};
@@ -57,7 +58,7 @@ impl Fixture {
             fixture.put(&format!("sys/auth/{kind}"), json!({ "type": kind })).await;
         }
         fixture.put("sys/config/history", json!({"retention": "72h"})).await;
-        eventually("the local history has begun", || fixture.count_rows(Scope::Local, history_keys::OWN) > 0).await;
+        eventually("the history has begun", || SCOPES.iter().all(|scope| fixture.count_rows(*scope, history_keys::OWN) > 0)).await;
         fixture
     }
 

@@ -4,6 +4,7 @@ use serde_json::json;
 
 use super::{Fixture, assert_has};
 use crate::base::history_keys::OWN;
+use crate::history::SCOPES;
 use crate::testing::eventually;
 use coffer_sdk::Operation::{Delete, Update};
 use coffer_types::{Scope, Ttl};
@@ -57,6 +58,38 @@ async fn a_loop_with_a_token_for_each_write_does_not_flush_the_history() {
 }
 
 #[tokio::test]
+async fn a_loop_of_new_names_does_not_flush_the_history() {
+    let test = Fixture::new().await;
+    test.put("sys/config/history", json!({ "max_bytes": LIMIT })).await;
+    for n in 0..20 {
+        test.put(&format!("v2/data/old{n}"), json!({"data": {"v": "good"}})).await;
+    }
+    let from = test.mark();
+    test.script_put("v2/data/old0", json!({"data": {"v": "bad"}})).await;
+    for n in 1..20 {
+        test.script_delete(&format!("v2/metadata/old{n}")).await;
+    }
+    let name = |n: usize| format!("v2/data/{n}-{}", "x".repeat(400));
+    for round in 0..2 {
+        for n in round * 500..(round + 1) * 500 {
+            test.script_put(&name(n), json!({"data": {"v": "new"}})).await;
+        }
+        until_within_limit(&test).await;
+    }
+    let after = test.mark();
+    assert_has(&test.get_at(&from, &name(999)).await.unwrap_err(), "begins at");
+    assert_eq!(test.get_at(&after, &name(999)).await.unwrap()["data"]["v"], "new");
+    let preview = test.put("sys/history/undo", json!({"from": from, "dry_run": true})).await;
+    assert_has(&preview["gaps"].to_string(), "v2/ lacks names that a loop has created");
+
+    let results = test.undo(&from, json!({})).await;
+    assert_has(&results[&name(0)], "deleted");
+    for n in 0..20 {
+        assert_eq!(test.get(&format!("v2/data/old{n}")).await["data"]["v"], "good");
+    }
+}
+
+#[tokio::test]
 async fn the_namespace_with_the_most_history_loses_it_first() {
     let test = Fixture::new().await;
     test.put("sys/config/history", json!({ "max_bytes": LIMIT })).await;
@@ -107,7 +140,7 @@ async fn turning_the_history_off_deletes_it_and_leaves_a_gap() {
     test.put("sys/config/history", json!({"retention": 0})).await;
     test.put("v1/a", json!({"v": "second"})).await;
     assert_has(&test.get_at(&time, "v1/a").await.unwrap_err(), "keeps no history");
-    eventually("the history is deleted", || [Scope::Shared, Scope::Local].map(|scope| test.count_rows(scope, OWN)) == [0, 0]).await;
+    eventually("the history is deleted", || SCOPES.iter().all(|scope| test.count_rows(*scope, OWN) == 0)).await;
     test.put("sys/config/history", json!({"retention": "72h"})).await;
     assert_has(&test.get_at(&time, "v1/a").await.unwrap_err(), "outside the history");
 }

@@ -156,3 +156,30 @@ async fn the_time_before_an_upgrade_is_a_gap_for_settings() {
     assert_has(&test.get_at(&from, "pki/config/urls").await.unwrap_err(), "release 0.2.0");
     assert_eq!(test.get_at(&from, "v1/a").await.unwrap()["v"], "good");
 }
+
+#[tokio::test]
+async fn the_settings_of_the_cluster_return_and_a_bucket_keeps_its_key() {
+    const AUTOPILOT: &str = "sys/storage/raft/autopilot/configuration";
+    let schedule = |name: &str| format!("sys/storage/raft/snapshot-auto/config/{name}");
+    let test = Fixture::new().await;
+    let bucket = json!({
+        "interval": "24h", "storage_type": "aws-s3", "aws_s3_bucket": "backups", "aws_s3_region": "r", "path_prefix": "p",
+        "aws_s3_endpoint": "http://127.0.0.1:1", "aws_access_key_id": "first", "aws_secret_access_key": "s",
+    });
+    test.put(AUTOPILOT, json!({"max_trailing_logs": 5})).await;
+    test.put(&schedule("deleted"), bucket.clone()).await;
+    test.put(&schedule("changed"), bucket).await;
+    let before = test.get(&schedule("deleted")).await;
+    let from = test.mark();
+    test.script_put(AUTOPILOT, json!({"max_trailing_logs": 7})).await;
+    test.script_delete(&schedule("deleted")).await;
+    test.script_put(&schedule("changed"), json!({"interval": "1h", "aws_access_key_id": "second"})).await;
+    assert_eq!(test.get("sys/history").await["changes"].as_array().unwrap().iter().filter(|change| change["path"] == AUTOPILOT).count(), 2);
+
+    let results = test.undo_as(&test.root, "sys/history/local/undo", json!({"from": from, "accessor": test.accessor})).await;
+    assert_has(&results[&schedule("changed")], "access key stays");
+    assert_eq!(test.get(AUTOPILOT).await["max_trailing_logs"], 5);
+    assert_eq!(test.get(&schedule("deleted")).await, before);
+    let changed = test.get(&schedule("changed")).await;
+    assert_eq!((&changed["interval"], &changed["aws_access_key_id"]), (&before["interval"], &json!("second")));
+}

@@ -36,7 +36,7 @@ impl Timeline for MountTimeline<'_> {
         }
         let key = RowKey::new(mount.scope, format!("{}/{row}", mount.id));
         for stamp in self.reader.stamps(&key, self.since)?.into_iter().rev() {
-            if visit(self.history.begin_before(&self.present, stamp, kind.history)?)? {
+            if visit(self.history.begin_for_undo(&self.present, stamp, kind.history)?)? {
                 break;
             }
         }
@@ -48,7 +48,7 @@ impl UndoRun<'_> {
     /// Starts a transaction on the state before all selected changes.
     pub(super) fn begin_initial(&self, txn: &Txn, row: &RowKey) -> Result<Txn, EngineError> {
         let Catalog { history, reader, .. } = &self.catalog;
-        history.begin_before(txn, history.start(reader, row.scope)?.max(Stamp::at(self.selection.from)), &[])
+        history.begin_for_undo(txn, history.start(reader, row.scope)?.max(Stamp::at(self.selection.from)), &[])
     }
 
     /// Removes the conflict from `target` if the function has kept the later changes of others.
@@ -63,13 +63,13 @@ impl UndoRun<'_> {
         let Catalog { history, call, reader, .. } = &self.catalog;
         let engine = if let Handler::Engine(.., mounted) = &object.handler { mounted.engine() } else { None };
         let rows = engine.map(|(kind, _)| kind.history).unwrap_or_default();
-        let former = &mut history.begin_before(current, target.before, rows)?;
-        let latest = &mut if current.exists(row)? { current.fork() } else { history.begin_before(current, target.last, rows)? };
+        let former = &mut history.begin_for_undo(current, target.before, rows)?;
+        let latest = &mut if current.exists(row)? { current.fork() } else { history.begin_for_undo(current, target.last, rows)? };
         let time = target.before.time();
         let includes_credentials = self.named_credential(object).is_some();
         match (&object.handler, engine) {
             (Handler::Core(_, kind), _) => {
-                let mut damaged = target.first_conflict.map(|stamp| history.begin_before(current, stamp, rows)).transpose()?;
+                let mut damaged = target.first_conflict.map(|stamp| history.begin_for_undo(current, stamp, rows)).transpose()?;
                 let mut undo = CoreUndo {
                     call,
                     options: self.options,
@@ -77,7 +77,7 @@ impl UndoRun<'_> {
                     reader,
                     namespace: &object.namespace,
                     row,
-                    name: core_row_kind(&row.path).map_or("", |(_, name)| name),
+                    name: core_row_kind(row.scope, &row.path).map_or("", |(_, name)| name),
                     time,
                     initial: &mut self.begin_initial(current, row)?,
                     former,
@@ -98,7 +98,7 @@ impl UndoRun<'_> {
                 let timeline = &MountTimeline { history, reader, present: current.fork(), mount, kind, since: target.before };
                 let deletions = if *phase == Phase::Keys { reader.deletions(row, target.before)? } else { Vec::new() };
                 let mut views =
-                    deletions.into_iter().map(|stamp| history.begin_before(current, stamp, rows)).collect::<Result<Vec<_>, _>>()?;
+                    deletions.into_iter().map(|stamp| history.begin_for_undo(current, stamp, rows)).collect::<Result<Vec<_>, _>>()?;
                 let deleted = views.iter_mut().map(|txn| txn.storage(&mount.id, mount.scope, kind.local)).collect();
                 let [former, latest, current] = [former, latest, current].map(|txn| txn.storage(&mount.id, mount.scope, kind.local));
                 undo(&mut Undo {

@@ -17,6 +17,7 @@ pub(crate) use cursor::UndoCursor;
 use super::catalog::{Catalog, Handler, Object};
 use super::objects::{CoreObject, UndoOptions};
 use super::past_view::explain;
+use super::reader::Coverage;
 use super::selection::{Change, ChangeScan, Selection};
 use crate::base::history_keys::{self, Stamp};
 use coffer_barrier::Txn;
@@ -98,19 +99,18 @@ impl<'a> UndoRun<'a> {
     }
 
     /// Writes the page at `cursor` to `txn`. A page has objects of one rank, so that all of earlier ranks are committed.
-    pub fn run_page(mut self, txn: &mut Txn, scope: Scope, cursor: UndoCursor) -> Result<UndoPage, EngineError> {
-        let page = self.scan_page(txn, scope, cursor)?;
+    pub fn run_page(mut self, txn: &mut Txn, scopes: &[Scope], cursor: UndoCursor) -> Result<UndoPage, EngineError> {
+        let page = self.scan_page(txn, scopes, cursor)?;
         // The first scan usually only finds the first rank. A control group would spend an approval on it.
         match page.next {
-            Some(next) if page.is_empty() => self.scan_page(txn, scope, next),
+            Some(next) if page.is_empty() => self.scan_page(txn, scopes, next),
             _ => Ok(page),
         }
     }
 
-    fn scan_page(&mut self, txn: &mut Txn, scope: Scope, mut cursor: UndoCursor) -> Result<UndoPage, EngineError> {
+    fn scan_page(&mut self, txn: &mut Txn, scopes: &[Scope], mut cursor: UndoCursor) -> Result<UndoPage, EngineError> {
         self.visited.clear();
-        let scopes = [scope];
-        let mut scan = ChangeScan::new(&self.catalog.reader, &scopes, self.selection, cursor.position);
+        let mut scan = ChangeScan::new(&self.catalog.reader, scopes, self.selection, cursor.position);
         let mut page = UndoPage::default();
         let mut writes = txn.fork();
         let mut postponed = None;
@@ -214,9 +214,8 @@ impl<'a> UndoRun<'a> {
         report: &mut UndoReport,
     ) -> Result<UndoOutcome, EngineError> {
         // Earlier changes may have been selected too.
-        if let Some(horizon) = self.catalog.reader.horizon(row.scope, history_keys::partition(&row.path))?
-            && horizon > Stamp::at(self.selection.from)
-        {
+        let horizon = self.catalog.reader.start_of(row.scope, history_keys::partition(&row.path), Coverage::Values)?;
+        if horizon > Stamp::at(self.selection.from) {
             return Err(EngineError::Invalid(format!("the byte limit has removed its history before {}", horizon.time().rfc3339())));
         }
         // A guard returns into the retained rows of its mount or namespace, before these do.
