@@ -1,6 +1,7 @@
 """Runs Terraform through the life of a configuration, and collects the faults of each resource."""
 
 import json
+import re
 import shutil
 import subprocess
 from collections import defaultdict
@@ -10,11 +11,15 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-STEPS = ("apply", "plan", "change", "replan", "import", "destroy", "undo")
+STEPS = ("apply", "plan", "change", "replan", "import", "destroy", "undo", "replace", "undo_replace")
 # Address of faults that Terraform reports without a resource, such as a crash of the provider.
 NO_RESOURCE = "terraform.run"
 # Address of the changes that the undo reports as not undone.
 UNDO_COMMAND = "coffer.undo"
+# An undo leaves a replaced mount or namespace alone, because applications may use it by then.
+CONTAINER = re.compile(r"vault_(mount|namespace|\w*backend|database_secrets_mount)\.")
+# The server refuses to delete a key that a mount uses, and to create a second key of one name.
+IRREPLACEABLE = {"vault_identity_oidc_key.federation", "vault_pki_secret_backend_root_cert.main"}
 
 
 @dataclass(frozen=True)
@@ -60,8 +65,8 @@ class Lifecycle:
         (provider,) = json.loads(self.output("providers", "schema", "-json"))["provider_schemas"].values()
         return set(provider["resource_schemas"])
 
-    def run(self, import_ids: Mapping[str, str], coffer: str | None) -> None:
-        """`coffer` is the program that undoes the destruction; None for a server without a history."""
+    def run(self, import_ids: Mapping[str, str], coffer: str | None, *, replaces: bool) -> None:
+        """`coffer` is the program that undoes the destruction or replacement; None for a server without a history."""
         self.apply("apply", changed=False)
         self.fail_unreached("apply", self.addresses)
         self.plan("plan", changed=False)
@@ -70,22 +75,26 @@ class Lifecycle:
         self.import_all(import_ids)
         shutil.copy(self.folder / "terraform.tfstate", self.folder / "former.tfstate")
         start = datetime.now(UTC)
-        self.apply("destroy", "-destroy", changed=True)
+        if replaces:
+            replaced = sorted(address for address in self.addresses - self.broken - IRREPLACEABLE if not CONTAINER.match(address))
+            self.apply("replace", *(f"-replace={address}" for address in replaced), changed=True)
+        else:
+            self.apply("destroy", "-destroy", changed=True)
         if coffer:
-            self.undo(coffer, start)
+            self.undo("undo_replace" if replaces else "undo", coffer, start)
 
-    def undo(self, coffer: str, start: datetime) -> None:
+    def undo(self, step: str, coffer: str, start: datetime) -> None:
         """Undoes all changes since `start`, and plans with the state of that time."""
         command = [coffer, "undo", f"-from={start.isoformat(timespec='milliseconds')}", "-format=json"]
         result = subprocess.run(command, env=self.environment, text=True, capture_output=True, check=False)
         (self.folder / "coffer-undo.log").write_text(result.stdout + result.stderr)
         if not result.stdout:
-            self.faults.append(Fault("undo", NO_RESOURCE, result.stderr))
+            self.faults.append(Fault(step, NO_RESOURCE, result.stderr))
             return
         report = json.loads(result.stdout)
         left = [f"{entry['action']} {entry['path']}: {'; '.join(entry['notes'])}" for entry in report["objects"] if not entry["complete"]]
-        self.faults += [Fault("undo", UNDO_COMMAND, text) for text in left + report["gaps"]]
-        self.plan("undo", "-state=former.tfstate", changed=True)
+        self.faults += [Fault(step, UNDO_COMMAND, text) for text in left + report["gaps"]]
+        self.plan(step, "-state=former.tfstate", changed=True)
 
     def terraform(self, step: str, *arguments: str, changed: bool) -> list[dict[str, Any]]:
         """Runs one command, records its errors as faults, and returns its events."""

@@ -143,6 +143,7 @@ def parse_arguments() -> argparse.Namespace:
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--vault", action="store_true", help="run against Vault instead of Coffer, without Enterprise features")
     mode.add_argument("--namespace", action="store_true", help="run inside a namespace, without the groups root and enterprise")
+    mode.add_argument("--replace", action="store_true", help="replace all but mounts and namespaces, instead of destroying them")
     parser.add_argument("--keep", type=Path, metavar="FOLDER", help="new folder that retains the state and the logs")
     parser.add_argument("--coffer", required=True, help=argparse.SUPPRESS)
     parser.add_argument("--plugins", required=True, type=Path, help=argparse.SUPPRESS)
@@ -190,10 +191,12 @@ def main() -> int:
             client |= {"VAULT_NAMESPACE": NAMESPACE, "TERRAFORM_VAULT_SKIP_CHILD_TOKEN": "true"}
         lifecycle = Lifecycle(folder, environment | client, addresses)
         errors = coverage_errors(lifecycle.resource_types(), expected["not_served"])
-        lifecycle.run(expected["import_ids"], None if arguments.vault else arguments.coffer)
+        lifecycle.run(expected["import_ids"], None if arguments.vault else arguments.coffer, replaces=arguments.replace)
 
     modes = {"vault"} if arguments.vault else {"coffer", "namespace"} if arguments.namespace else {"coffer"}
-    is_clean = report(lifecycle, expected_faults(expected, modes, addresses), has_all_groups=arguments.has_all_groups)
+    omitted_steps = ("destroy", "undo") if arguments.replace else ("replace", "undo_replace")
+    faults = [fault for fault in expected_faults(expected, modes, addresses) if fault.step not in omitted_steps]
+    is_clean = report(lifecycle, faults, has_all_groups=arguments.has_all_groups)
     for error in errors:
         print(f"terraform: {error}")
     return 0 if is_clean and not errors else 1

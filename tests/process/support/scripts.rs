@@ -29,7 +29,7 @@ pub fn succeeds(program: impl AsRef<OsStr>, args: &[&str]) -> Option<()> {
 }
 
 #[track_caller]
-pub fn run_client(name: &str) {
+pub fn run_client(command: &str) {
     require("netns", succeeds("unshare", &["--map-root-user", "--net", "true"]));
-    run(script("scripts/clients.sh").arg(name));
+    run(script("scripts/clients.sh").args(command.split(' ')));
 }
