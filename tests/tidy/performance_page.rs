@@ -11,6 +11,10 @@ const RESULTS: &str = "benches/results";
 const BEGIN: &str = "<!-- Written by `make docs`, from benches/results. -->\n";
 const END: &str = "<!-- End of the part that `make docs` writes. -->";
 
+/// Of other metrics, `benches/README.md` has only the rows with a gate.
+const WITH_ALL_ROWS: &[&str] =
+    &["durability", "headline", "fan-out", "applications", "history", "peer-lag", "recommended", "distant-write", "steady-sites"];
+
 /// Rows of `docs/reference/performance.md`: metric, beginning of the case, unit, and label.
 const LAG: &[[&str; 4]] = &[
     ["lag", "0 ms one way, 50 % of maximum: p50", "ms", "same machine, median"],
@@ -148,7 +152,7 @@ fn origin(run: &Run, metrics: &str) -> String {
 }
 
 fn section(run: &Run, metric: &Metric, title: &str) -> String {
-    let lists_all = ["durability", "headline", "fan-out", "applications", "history", "peer-lag"].contains(&metric.name.as_str());
+    let lists_all = WITH_ALL_ROWS.contains(&metric.name.as_str());
     let is_listed = |row: &&Row| (lists_all || !row.bars.is_empty() || row.unit == "GiB on disk") && row.coffer.is_number();
     let rows: Vec<&Row> = metric.lines.iter().filter(is_listed).collect();
     let peers = peers(&rows);

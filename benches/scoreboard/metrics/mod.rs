@@ -38,10 +38,12 @@ mod shipping;
 mod sites;
 mod standby_read;
 mod steady;
+mod steady_sites;
 mod tls;
 mod tokens;
 mod transit;
 mod userpass;
+mod who_can;
 
 use crate::metric::Metric;
 
@@ -89,5 +91,7 @@ pub fn all() -> Vec<Box<dyn Metric>> {
         Box::new(millions::Millions),
         Box::new(recommended::Recommended),
         Box::new(distant_write::DistantWrite),
+        Box::new(who_can::WhoCan),
+        Box::new(steady_sites::SteadySites),
     ]
 }

@@ -6,7 +6,7 @@ use super::applications::{configure, log_in, prepare};
 use super::sites::wait_until_ready;
 use crate::cluster::pair::{activate, enable_primary};
 use crate::cluster::vault::VaultCluster;
-use crate::cluster::{Cluster, System, coffer, proxy};
+use crate::cluster::{Cluster, ClusterConfig, System, coffer, proxy};
 use crate::load::generator::{fill, generate};
 use crate::load::plan::{LoadModel, Plan, Target, Work};
 use crate::metric::Metric;
@@ -74,27 +74,38 @@ fn rows(rounds: &Rounds) -> Vec<TableRow> {
     rows
 }
 
-fn measure_set(stage: &BenchContext, settings: &str) -> anyhow::Result<Vec<CaseRun>> {
-    let start = |name: &str| coffer::start(&stage.single_node(name));
+/// Starts three sites of one node, whose configurations have `lines`. Returns them, the primary first, and the body of a login.
+pub(super) fn start_sites(stage: &BenchContext, lines: &str) -> anyhow::Result<([VaultCluster; 3], Value)> {
+    let start = |name: &str| coffer::start(&ClusterConfig { lines: lines.to_owned(), ..stage.single_node(name) });
     let (first, mut second, mut third) = (start("first")?, start("second")?, start("third")?);
     enable_primary(&first, &[]);
     let login = prepare(&first)?;
     activate(&first, &mut second, "second")?;
     activate(&first, &mut third, "third")?;
+    Ok(([first, second, third], login))
+}
+
+pub(super) fn apply_recommended_settings(sites: &[VaultCluster; 3]) -> anyhow::Result<()> {
+    let primary = &sites[0];
+    configure(primary, &json!({"durability": "sync-strict", "auto_failover": true, "portable": true}))?;
+    primary.active()?.must("POST", "sys/config/history", &primary.root, &json!({"retention": "72h"}))?;
+    sites.iter().try_for_each(wait_until_ready)
+}
+
+fn measure_set(stage: &BenchContext, settings: &str) -> anyhow::Result<Vec<CaseRun>> {
+    let (sites, login) = start_sites(stage, "")?;
     if settings == RECOMMENDED {
-        configure(&first, &json!({"durability": "sync-strict", "auto_failover": true, "portable": true}))?;
-        first.active()?.must("POST", "sys/config/history", &first.root, &json!({"retention": "72h"}))?;
-        [&first, &second, &third].into_iter().try_for_each(wait_until_ready)?;
+        apply_recommended_settings(&sites)?;
     }
-    fill(first.target()?, CLIENTS, stage.settings.keys, stage.settings.value_bytes)?;
+    fill(sites[0].target()?, CLIENTS, stage.settings.keys, stage.settings.value_bytes)?;
 
     let mut runs = Vec::new();
-    for (place, site) in PLACES.into_iter().zip([&first, &second]) {
+    for (place, site) in PLACES.into_iter().zip(&sites) {
         runs.push(measure(stage, &case("writes", place, settings), site.target()?, Work::Write)?);
     }
     if settings == RECOMMENDED {
-        runs.extend(measure_reads(stage, [&first, &second, &third], &login)?);
-        for (place, site) in PLACES.into_iter().zip([&first, &second]) {
+        runs.extend(measure_reads(stage, sites.each_ref(), &login)?);
+        for (place, site) in PLACES.into_iter().zip(&sites) {
             runs.push(measure(stage, &case("logins", place, settings), site.target()?, Work::call("POST", "auth/apps/login", &login))?);
         }
     }

@@ -12,15 +12,16 @@ use crate::cluster::{Cluster, System};
 use crate::counters::resident_mib;
 use crate::load::generator::{fill, generate_all};
 use crate::load::latencies::quantile;
-use crate::load::plan::{LoadModel, Plan, Work};
+use crate::load::plan::{LoadModel, Plan, Target, Work};
 use crate::metric::Metric;
 use crate::result::{CaseRun, MetricResult, Plot, Series, TableRow};
-use crate::rounds::once;
+use crate::rounds::{Rounds, once};
 use crate::stage::BenchContext;
 
 const SAMPLES: usize = 24;
-const SAMPLE: &str = "sample";
-const CURVES: [&str; 5] = ["MiB resident, largest node", "MiB on disk, all nodes", "read p99 ms", "write p99 ms", "token p99 ms"];
+pub(super) const SAMPLE: &str = "sample";
+pub(super) const CURVES: [&str; 5] =
+    ["MiB resident, largest node", "MiB on disk, all nodes", "read p99 ms", "write p99 ms", "token p99 ms"];
 /// Few keys and a short WAL retention, so that the live data stops growing within minutes.
 const KEYS: u32 = 1000;
 const RETENTION: &str = "replication { keep = \"5m\" }\n";
@@ -38,38 +39,52 @@ impl Metric for SteadyState {
         "steady state: 200 reads, 50 writes and 25 expiring tokens a second, snapshots, and a secondary"
     }
     fn run(&self, stage: &BenchContext) -> anyhow::Result<MetricResult> {
-        let rounds = once(stage, &[System::Coffer], |_| measure(stage))?;
-        let mut result = rounds.measured();
-        for name in CURVES {
-            let values: Vec<f64> = rounds.counting(System::Coffer, SAMPLE).map(|run| run.values[name]).collect();
-            let quarter = |index| values.chunks(SAMPLES / 4).nth(index).map(|values| values.iter().sum::<f64>());
-            let growth = quarter(3).zip(quarter(2)).map(|(last, previous)| last / previous);
-            result.lines.push(TableRow::new(name, "last quarter over the third", false, growth.into()).bar("gate", 1.1));
-            let points = (1..).map(|sample| f64::from(sample) * stage.settings.seconds / 60.0).zip(values).collect();
-            let series = vec![Series { name: System::Coffer.name().into(), points }];
-            let (title, x, y) = (name.into(), "minutes of load".into(), name.into());
-            result.plots.push(Plot { title, x, y, kind: "lines", log_x: false, log_y: false, series });
-        }
-        Ok(result)
+        Ok(growth(stage, &once(stage, &[System::Coffer], |_| measure(stage))?, &CURVES))
     }
+}
+
+pub(super) fn growth(stage: &BenchContext, rounds: &Rounds, curves: &[&str]) -> MetricResult {
+    let mut result = rounds.measured();
+    for &name in curves {
+        let values: Vec<f64> = rounds.counting(System::Coffer, SAMPLE).map(|run| run.values[name]).collect();
+        let quarter = |index| values.chunks(SAMPLES / 4).nth(index).map(|values| values.iter().sum::<f64>());
+        let growth = quarter(3).zip(quarter(2)).map(|(last, previous)| last / previous);
+        result.lines.push(TableRow::new(name, "last quarter over the third", false, growth.into()).bar("gate", 1.1));
+        let points = (1..).map(|sample| f64::from(sample) * stage.settings.seconds / 60.0).zip(values).collect();
+        let series = vec![Series { name: System::Coffer.name().into(), points }];
+        let (title, x, y) = (name.into(), "minutes of load".into(), name.into());
+        result.plots.push(Plot { title, x, y, kind: "lines", log_x: false, log_y: false, series });
+    }
+    result
 }
 
 fn measure(stage: &BenchContext) -> anyhow::Result<Vec<CaseRun>> {
     let pair = Pair::start_with(stage, RETENTION)?;
     let target = pair.primary.target()?;
-    fill(target.clone(), 64, KEYS, stage.settings.value_bytes)?;
     let snapshots = stage.folders.subfolder("snapshots");
     fs::create_dir_all(&snapshots)?;
     let schedule = json!({"interval": "1m", "retain": 2, "storage_type": "local", "path_prefix": snapshots, "local_max_space": 1 << 30});
     pair.primary.active()?.must("POST", "sys/storage/raft/snapshot-auto/config/steady", &pair.primary.root, &schedule)?;
-    let plans = [(Work::Read, 200.0), (Work::Write, 50.0), (Work::call("POST", "auth/token/create", json!({"ttl": "30s"})), 25.0)].map(
-        |(work, rate)| Plan { work, keys: KEYS, warm_up_seconds: 0.0, ..stage.write_plan(target.clone(), LoadModel::Open { rate }, 16) },
-    );
+    let loads = [(Work::Read, 200.0), (Work::Write, 50.0), (Work::call("POST", "auth/token/create", json!({"ttl": "30s"})), 25.0)];
+    let samples = take_samples(stage, &target, loads, &[pair.primary.pids(), pair.secondary.pids()].concat())?;
+    pair.must_be_equal()?;
+    Ok(samples)
+}
+
+/// `loads` are reads, writes and requests for tokens, with their rates.
+pub(super) fn take_samples(stage: &BenchContext, target: &Target, loads: [(Work, f64); 3], pids: &[u32]) -> anyhow::Result<Vec<CaseRun>> {
+    fill(target.clone(), 64, KEYS, stage.settings.value_bytes)?;
+    let plans = loads.map(|(work, rate)| Plan {
+        work,
+        keys: KEYS,
+        warm_up_seconds: 0.0,
+        ..stage.write_plan(target.clone(), LoadModel::Open { rate }, 16)
+    });
     let mut samples = Vec::new();
     for sample in 1..=SAMPLES {
         stage.show_progress(&format!("sample {sample} of {SAMPLES}"));
         let outcomes = generate_all(&plans)?;
-        let resident = [pair.primary.pids(), pair.secondary.pids()].concat().into_iter().filter_map(resident_mib).fold(0.0, f64::max);
+        let resident = pids.iter().copied().filter_map(resident_mib).fold(0.0, f64::max);
         let mut values = vec![resident, disk_mib(&stage.scratch)];
         for outcome in outcomes {
             anyhow::ensure!(outcome.failed.is_empty(), "requests failed: {:?}", outcome.failed);
@@ -77,7 +92,6 @@ fn measure(stage: &BenchContext) -> anyhow::Result<Vec<CaseRun>> {
         }
         samples.push(CaseRun::of_coffer(SAMPLE, CURVES.into_iter().zip(values)));
     }
-    pair.must_be_equal()?;
     Ok(samples)
 }
 
