@@ -486,7 +486,7 @@ impl TokenApi {
         let named = self.named(call, txn, by)?.filter(|(found, _)| !found.entry.is_revoked);
         let (mut found, text) = named.ok_or_else(|| EngineError::invalid(missing))?;
         let increment = call.data().ttl("increment")?.unwrap_or_default();
-        if !found.entry.mount_id.is_empty() {
+        if !found.entry.mount_id.is_empty() && !found.entry.is_batch {
             let (entry, connection) = (&found.entry, &call.request.connection);
             let holder =
                 RenewalRequest { meta: &entry.meta, internal: &entry.internal, policies: &entry.policies, connection, now: call.now };
