@@ -106,11 +106,12 @@ pub(super) fn read(api: &IdentityApi, call: &Call<'_>, txn: &mut Txn, kind: Opti
     Ok(visible.map_or_else(Reply::not_found, |visible| Reply::data(to_data(&visible))))
 }
 
-/// Returns the method that a request updates; `None` if it creates one.
+/// Returns the method that a request updates, by its id or else its name; `None` if it creates one.
 pub(super) fn existing(call: &Call<'_>, txn: &mut Txn, kind: &str) -> Result<Option<MfaMethod>, EngineError> {
     let id = call.captures.get("method_id");
     if id.is_empty() {
-        return Ok(None);
+        let Some(name) = name_of(call)?.filter(|name| !name.is_empty()) else { return Ok(None) };
+        return Ok(methods_in(txn, &call.mount.namespace.id)?.into_iter().find(|method| method.name() == name && method.kind() == kind));
     }
     match txn.get_json::<MfaMethod>(&keys::mfa_method(&call.mount.namespace.id, id))? {
         Some(method) if method.kind() == kind => Ok(Some(method)),
@@ -135,8 +136,8 @@ pub(super) fn store(call: &Call<'_>, txn: &mut Txn, method: &MfaMethod) -> Resul
         return Err(EngineError::Invalid(format!("another MFA method is called {name:?}")));
     }
     txn.put_json(keys::mfa_method(namespace, method.id()), method);
-    let is_new = call.captures.get("method_id").is_empty();
-    Ok(if is_new { Reply::json(json!({ "method_id": method.id() })) } else { Reply::empty() })
+    let lacks_id = call.captures.get("method_id").is_empty();
+    Ok(if lacks_id { Reply::json(json!({ "method_id": method.id() })) } else { Reply::empty() })
 }
 
 /// Deletes the method in the path, unless an enforcement of this namespace or below uses it.
