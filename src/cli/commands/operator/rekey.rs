@@ -8,7 +8,7 @@ use crate::command::{Command, OutputKind};
 use crate::failure::{Failure, Outcome};
 use crate::invocation::{Invocation, members_of};
 use crate::output::{table, value::go_text};
-use crate::prompt;
+use crate::{confirm, prompt};
 
 pub const COMMANDS: &[Command] = &[Command {
     name: "operator rekey",
@@ -79,14 +79,18 @@ fn rekey(run: &mut Invocation) -> Outcome {
     }
 }
 
+const UNVERIFIED: &str = "The new keys are shown once: if they get lost, so is the data. With -verify, the present keys stay valid \
+    until enough of the new ones were given back.";
+
 fn init(run: &mut Invocation, family: &str) -> Outcome {
     let keys = super::pgp_key::pgp_keys(run, "pgp-keys")?;
+    let verifies = if run.is_structured() { run.is("verify") } else { confirm::switch(run, "verify", UNVERIFIED)? };
     let mut body = json!({
         "secret_shares": run.parsed.number("key-shares").unwrap_or(5),
         "secret_threshold": run.parsed.number("key-threshold").unwrap_or(3),
         "pgp_keys": keys,
         "backup": run.is("backup"),
-        "require_verification": run.is("verify"),
+        "require_verification": verifies,
     });
     let path = format!("{family}/init");
     let replaces_root_key = run.is("replace-root-key");
@@ -103,12 +107,6 @@ fn init(run: &mut Invocation, family: &str) -> Outcome {
     }
     if !run.is_structured() && run.parsed.list("pgp-keys").is_empty() {
         run.warn("WARNING! Without -pgp-keys, the user who provides the last current share receives all new shares in plain text.\n");
-        if !run.is("verify") {
-            run.warn(
-                "WARNING! Nobody can show the new shares again: if they get lost, the data are lost.\n\
-                 With -verify the present ones go on unsealing until enough of the new ones were given back.\n",
-            );
-        }
     }
     print_status(run, &status);
     Ok(0)
