@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::super::migrate::verify::values::{different_fields, is_empty};
+use super::super::migrate::verify::values::{different_fields, is_empty, is_same_connection};
 use super::server::Fields;
 use crate::output::json::sorted;
 use crate::output::value::go_text;
@@ -88,6 +88,7 @@ fn cleared<'f>(source: &'f Fields, target: &'f Fields) -> impl Iterator<Item = &
 /// Is stricter than the comparison after a move, which accepts other hosts in URLs, members of only one side, and any order.
 fn differs(name: &str, source: &Value, target: &Value) -> bool {
     match (source, target) {
+        (Value::String(_), Value::String(_)) if name == "connection_url" => !is_same_connection(source, target),
         (Value::String(source), Value::String(target)) => source.trim() != target.trim(),
         (Value::Object(source), Value::Object(target)) => {
             source.len() != target.len()

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
 /// Fields that change without a request, or whose defaults are written in different ways.
@@ -36,10 +37,7 @@ fn compare(old: &Value, new: &Value, path: &str, fields: &mut Vec<String>) {
                 }
                 // GitHub's mappings repeat their name, which is case-insensitive.
                 "key" => path.is_empty() && old.len() == 2 && old.contains_key("value"),
-                // The servers mask a password in different ways.
-                "connection_url" => {
-                    old[name].as_str().zip(new.get(name)).is_some_and(|(url, other)| *other == url.replace(":xxxxx@", ":*****@"))
-                }
+                "connection_url" => new.get(name).is_some_and(|other| is_same_connection(&old[name], other)),
                 _ => IGNORED.contains(&name),
             };
             for (name, value) in old.iter().filter(|(name, _)| !is_ignored(name)) {
@@ -51,6 +49,15 @@ fn compare(old: &Value, new: &Value, path: &str, fields: &mut Vec<String>) {
         _ if is_equal(old, new) => {}
         _ => fields.push(path.to_owned()),
     }
+}
+
+/// The servers mask a password in different ways, and Vault percent-encodes `key=value` pairs as if they were a URL.
+pub(crate) fn is_same_connection(one: &Value, other: &Value) -> bool {
+    let normalize = |url: &str| {
+        let url = url.replace(":xxxxx@", ":*****@");
+        if url.contains("://") { url } else { percent_decode_str(&url).decode_utf8_lossy().into_owned() }
+    };
+    one.as_str().map(normalize) == other.as_str().map(normalize)
 }
 
 fn lowercase_names(list: &Value) -> BTreeSet<String> {
@@ -123,6 +130,9 @@ mod tests {
         check(json!({ "issue_time": "1970-01-01T00:00:10Z" }), json!({ "issue_time": "1970-01-01T00:00:09Z" }), &["issue_time"]);
         check(json!({ "max_crl_entries": 100_000 }), json!({ "max_crl_entries": -1 }), &[]);
         check(json!({ "max_crl_entries": 50 }), json!({ "max_crl_entries": -1 }), &["max_crl_entries"]);
+        let connection = |url: &str| json!({ "connection_url": url });
+        check(connection("host=db%20user=%7B%7Busername%7D%7D"), connection("host=db user={{username}}"), &[]);
+        check(connection("host=db%20user=a"), connection("host=db user=b"), &["connection_url"]);
         let role = |period: u64, token_period: u64| json!({ "period": period, "token_period": token_period });
         check(role(0, 60), role(60, 60), &[]);
         check(role(0, 60), role(30, 30), &["token_period"]);
