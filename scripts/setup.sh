@@ -14,7 +14,8 @@ has_libclang() {
     compgen -G "$folder/libclang.so*" >/dev/null && return
     compgen -G "$folder/libclang-[0-9]*.so*" >/dev/null && return
   done
-  return 1
+  # Apple's compiler comes with it.
+  [ "$(uname -s)" = Darwin ]
 }
 has_libclang || missing+=(libclang-dev)
 # Tests check certificates with OpenSSL, unpack the data of earlier releases, and apply patches.

@@ -103,6 +103,10 @@ fn compile(source: &Path, flags: &[&str], features: &str, to: &Path) -> Result<(
     for define in DEFINES.iter().filter(|(system, _)| system.is_empty() || *system == os).flat_map(|(_, defines)| *defines) {
         build.define(define, None);
     }
+    // On macOS, `fsync` doesn't flush the disk's cache.
+    if os == "macos" {
+        build.define("HAVE_FULLFSYNC", None);
+    }
     let can = |feature: &str| features.split(',').any(|it| it == feature);
     for (_, flag) in PROCESSOR.iter().filter(|(feature, _)| can(feature)) {
         build.flag(flag);

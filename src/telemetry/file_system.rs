@@ -27,13 +27,13 @@ impl FileSystemUsage {
     /// If the file system doesn't report it.
     pub fn read(path: &Path) -> io::Result<Self> {
         let stat = statvfs(path)?;
-        let bytes = |blocks: u64| blocks.saturating_mul(stat.fragment_size());
+        let bytes = |blocks| widen(blocks).saturating_mul(stat.fragment_size());
         Ok(Self {
             total: bytes(stat.blocks()),
             used: bytes(stat.blocks().saturating_sub(stat.blocks_free())),
             free: bytes(stat.blocks_available()),
-            inodes: stat.files(),
-            inodes_free: stat.files_available(),
+            inodes: widen(stat.files()),
+            inodes_free: widen(stat.files_available()),
         })
     }
 
@@ -41,6 +41,11 @@ impl FileSystemUsage {
     pub fn writable(&self) -> u64 {
         if self.inodes > 0 && self.inodes_free == 0 { 0 } else { self.free }
     }
+}
+
+/// The counts have 32 bits on macOS.
+fn widen(count: impl Into<u64>) -> u64 {
+    count.into()
 }
 
 #[cfg(test)]

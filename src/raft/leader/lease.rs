@@ -53,6 +53,12 @@ struct LeaseState {
 /// Shorter differences of the clocks are noise.
 const SLEEP_MIN: Duration = Duration::from_millis(1);
 
+/// A clock that continues while the machine is suspended, and one that stops.
+#[cfg(not(target_os = "macos"))]
+const CLOCKS: [ClockId; 2] = [ClockId::CLOCK_BOOTTIME, ClockId::CLOCK_MONOTONIC];
+#[cfg(target_os = "macos")]
+const CLOCKS: [ClockId; 2] = [ClockId::from_raw(nix::libc::CLOCK_MONOTONIC_RAW), ClockId::from_raw(nix::libc::CLOCK_UPTIME_RAW)];
+
 fn suspended() -> Duration {
     // Simulated machines are never suspended, and have other clocks than the real one.
     if cfg!(feature = "sim") {
@@ -60,8 +66,8 @@ fn suspended() -> Duration {
     }
     let read = |clock| clock_gettime(clock).map_or(Duration::ZERO, Duration::from);
     // In this order, a pause between the two calls shortens the measured suspension and never lengthens it.
-    let with_sleep = read(ClockId::CLOCK_BOOTTIME);
-    with_sleep.saturating_sub(read(ClockId::CLOCK_MONOTONIC))
+    let [with_sleep, without_sleep] = CLOCKS.map(read);
+    with_sleep.saturating_sub(without_sleep)
 }
 
 pub(super) fn is_quorum(voters: &[BTreeSet<u64>], follows: impl Fn(u64) -> bool) -> bool {
