@@ -116,14 +116,27 @@ pub(super) fn path_length(data: &FieldData) -> Result<Option<u8>, EngineError> {
     }
 }
 
+/// A rotation names its root `next` if that is free, because `root/replace` then makes it the default.
+fn root_name(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<String, EngineError> {
+    let name = call.data().text("issuer_name")?.unwrap_or_default();
+    ISSUERS.check_free(storage, &name)?;
+    if !name.is_empty() || !call.path.starts_with("root/rotate/") {
+        return Ok(name);
+    }
+    match ISSUERS.check_free(storage, issuers::NEXT) {
+        Ok(()) => Ok(issuers::NEXT.to_owned()),
+        Err(EngineError::Invalid(_)) => Ok(name),
+        Err(error) => Err(error),
+    }
+}
+
 /// `POST root/generate/:exported`, `root/rotate/:exported` and `issuers/generate/root/:exported`.
 pub(super) async fn generate_root(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let (data, format) = (call.data(), Format::of(call.data())?);
     let names = requested_names(&free_role(data)?, data, None)?;
     let (Validity { not_before, not_after }, warning) = ValidityLimits::of_authority(call.mount).decide(data, call.now, None)?;
     let constraint = path_length(data)?;
-    let issuer_name = data.text("issuer_name")?.unwrap_or_default();
-    ISSUERS.check_free(storage, &issuer_name)?;
+    let issuer_name = root_name(call, storage)?;
     let (key, key_id, private) = key_of(call, storage).await?;
     let public = key.public()?;
     let key_type = KeyType::of(&public).ok_or_else(|| EngineError::invalid("the type of the key is not supported for authorities"))?;

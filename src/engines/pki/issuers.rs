@@ -17,6 +17,9 @@ use coffer_sdk::toolkit::with_fields;
 use coffer_sdk::{BarrierError, Call, EngineError, Field, FieldData, Reply, Storage};
 use coffer_types::Timestamp;
 
+/// The name of the root that `root/rotate` generates, and that `root/replace` selects.
+pub(super) const NEXT: &str = "next";
+
 /// A permitted use of an issuer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -412,7 +415,7 @@ pub(super) fn read_default(storage: &mut Storage<'_>) -> Result<Reply, EngineErr
 pub(super) fn write_default(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let (data, before) = (call.data(), ISSUERS.defaults(storage)?);
     let follows = data.flag("default_follows_latest_issuer")?;
-    let next = (call.path == "root/replace").then(|| "next".to_owned());
+    let next = (call.path == "root/replace").then(|| NEXT.to_owned());
     let reference = data.text("default")?.filter(|reference| !reference.is_empty()).or(next);
     let default = match reference.as_deref() {
         None if follows.is_some() => before.default,

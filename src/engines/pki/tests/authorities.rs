@@ -47,7 +47,7 @@ async fn an_intermediate_issues_certificates_that_its_root_validates() {
 async fn a_new_root_is_cross_signed_by_the_old_one() {
     let openssl = OpenSsl::new();
     let (mut harness, old) = with_root("ec").await;
-    let requested = json!({ "common_name": "New", "key_type": "ed25519", "issuer_name": "next", "ttl": "9h" });
+    let requested = json!({ "common_name": "New", "key_type": "ed25519", "ttl": "9h" });
     let new = write(&mut harness, "root/rotate/internal", requested).await;
     write(&mut harness, "roles/r", ANY()).await;
     assert_eq!(write(&mut harness, "issue/r", json!({ "common_name": "a.b" })).await["issuing_ca"], old);
