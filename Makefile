@@ -85,8 +85,9 @@ clients: setup ## Run the test suites of client libraries, Terraform, Vault's pr
 surface: setup ## Check that each operation and request field of Vault is implemented or refused
 	@COFFER_TEST_SKIP= scripts/test.sh --test process surface::
 
-walks: setup ## Send random requests to Coffer and to Vault, and compare the effects (SEEDS=1..20 ARGS=tokens; SURVEY=1 lists all differences)
+walks: setup ## Send random requests to Coffer and Vault, compare the effects, and list what no walk has called (SEEDS=1..20 ARGS=tokens; SURVEY=1 lists all differences)
 	@WALK_SEEDS=$(or $(SEEDS),1..20) $(if $(SURVEY),WALK_SURVEY=1) COFFER_TEST_SKIP= scripts/test.sh --test process --success-output=final -E 'test(/^vault::walks::beside_vault::(.*::)?$(ARGS)/)'
+	@$(if $(ARGS),true,WALK_COVERAGE=1 COFFER_TEST_SKIP= scripts/test.sh --test process --success-output=final has_a_rule_or_a_reason)
 
 # Vault runs in a network namespace of its own, because its plugins call the services that transcripts configure.
 transcripts: setup ## Record responses of Vault, and Coffer's where they differ, in all transcripts

@@ -98,6 +98,22 @@ fn surface(call: impl Fn(&str, &str, Value) -> Value) -> Surface {
     Surface { fields, sudo }
 }
 
+fn surface_of_coffer(server: &Server) -> Surface {
+    surface(|method, path, body| server.json(method, path, "root", &body).json)
+}
+
+/// Returns the operations that both servers describe, with the fields of both. Engines are mounted at their types, KV at `secret`.
+pub(super) fn common_operations() -> BTreeMap<String, BTreeSet<String>> {
+    let home = tempfile::tempdir().unwrap();
+    let ours = surface_of_coffer(&Server::dev(home.path())).fields;
+    let mut operations = surface_of_vault().fields;
+    operations.retain(|operation, _| ours.contains_key(operation));
+    for (operation, names) in &mut operations {
+        names.retain(|name| ours[operation].contains(name) && !COMMON.contains(&name.as_str()));
+    }
+    operations
+}
+
 fn surface_of_vault() -> Surface {
     let [program] = require_programs("vault", ["vault"]);
     let folder = tempfile::tempdir().unwrap();
@@ -127,7 +143,7 @@ fn is_served_or_listed(server: &Server, operation: &str) -> bool {
 fn each_operation_and_field_of_vault_is_implemented_or_refused() {
     let home = tempfile::tempdir().unwrap();
     let server = Server::dev(home.path());
-    let (ours, theirs) = (surface(|method, path, body| server.json(method, path, "root", &body).json), surface_of_vault());
+    let (ours, theirs) = (surface_of_coffer(&server), surface_of_vault());
     let other_sudo = theirs.sudo.iter().filter(|(path, is_required)| ours.sudo.get(*path).is_some_and(|own| own != *is_required));
     assert_eq!(other_sudo.map(|(path, _)| path).collect::<Vec<_>>(), OTHER_SUDO);
     let (mut compared, mut dropped) = (0, Vec::new());

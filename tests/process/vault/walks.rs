@@ -1,8 +1,10 @@
 //! Differential testing: seeded random walks send the same requests to Coffer and to a real Vault, and compare the responses.
 //!
-//! Reading order: `grammar` (requests), `facts` (what is compared), `intended` (known differences), `walker` (one walk), `shrink`.
+//! Reading order: `grammar` (requests), `facts` (what is compared), `intended` (known differences), `walker` (one walk), `shrink`,
+//! `coverage`.
 //! `tests/walks/README.md` describes the input files.
 
+mod coverage;
 mod documents;
 mod facts;
 mod grammar;
@@ -29,6 +31,10 @@ fn read_input(name: &str) -> String {
     fs::read_to_string(coffer_testkit::checkout().join(format!("tests/walks/{name}.txt"))).unwrap()
 }
 
+fn read_grammar(name: &str) -> Grammar {
+    Grammar::parse(&[read_input("common"), read_input(name)].concat())
+}
+
 fn seeds() -> RangeInclusive<u64> {
     let text = env::var("WALK_SEEDS").unwrap_or_else(|_| "3..4".to_owned());
     let (first, last) = text.split_once("..").unwrap_or((&text, &text));
@@ -44,13 +50,14 @@ fn reproduce(walker: &Walker<'_>, steps: &[Step], difference: &Difference) -> Op
 }
 
 fn check(name: &str) {
-    let grammar = Grammar::parse(&[read_input("common"), read_input(name)].concat());
+    let grammar = read_grammar(name);
     let intended = IntendedDifferences::parse(&read_input("differences"));
     let services = Services::start(&grammar.services);
     let walker = Walker { grammar: &grammar, intended: &intended, services: &services };
     let is_survey = env::var_os("WALK_SURVEY").is_some();
     let mut kinds = BTreeSet::new();
     let (mut requests, mut successes) = (0, 0);
+    let mut accepted = Vec::new();
     for seed in seeds() {
         let mut steps = grammar.generate(seed, STEPS);
         if seed.is_multiple_of(4) {
@@ -59,6 +66,7 @@ fn check(name: &str) {
         let walk = walker.run(&steps);
         requests += walk.requests;
         successes += walk.successes;
+        accepted.extend_from_slice(&walk.accepted);
         let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("walk-{name}-{seed}.txt"));
         for difference in &walk.differences {
             if is_survey {
@@ -74,6 +82,7 @@ fn check(name: &str) {
             }
         }
     }
+    coverage::save(name, &accepted);
     println!("{name}: {requests} requests, {successes} succeeded, {} new kinds of difference", kinds.len());
     assert!(kinds.is_empty(), "the transcripts are in {}", env!("CARGO_TARGET_TMPDIR"));
     assert!(successes * 5 > requests, "too few requests succeed to compare their effects");
@@ -91,19 +100,28 @@ mod beside_vault {
 
     walks!(
         approle,
+        approle_settings,
+        auth_settings,
         identity,
+        identity_tokens,
+        leases,
+        mfa,
         jwt,
         kv,
         mounts,
         oidc_provider,
         pki,
+        pki_fields,
         pki_imports,
         pki_issuers,
         policies,
+        settings,
         ssh,
+        ssh_templates,
         tokens,
         totp,
         transit,
+        transit_fields,
         transit_imports,
         userpass
     );
@@ -137,7 +155,7 @@ mod beside_vault {
     }
 
     mod slapd {
-        walks!(ldap, ldap_secrets);
+        walks!(ldap, ldap_filters, ldap_secrets);
 
         mod kerberos {
             walks!(kerberos);

@@ -46,6 +46,8 @@ pub struct Walk {
     /// Number of requests that both servers have received, without the set-up.
     pub requests: usize,
     pub successes: usize,
+    /// The requests that both servers have accepted, with the set-up.
+    pub accepted: Vec<Request>,
 }
 
 impl Walk {
@@ -174,6 +176,7 @@ impl Walker<'_> {
             run.walk.record(&request);
             run.vault.set_up(&request, self.services);
             run.coffer.set_up(&request, self.services);
+            run.walk.accepted.push(request);
         }
         let _ = steps.iter().enumerate().try_for_each(|(at, step)| match step {
             Step::Send(request) => run.send(request, at),
@@ -251,6 +254,7 @@ impl Run<'_> {
 
     fn compare(&mut self, request: &Request, expected: &Value, actual: &Value, step: usize) -> Vec<String> {
         self.walk.successes += 1;
+        self.walk.accepted.push(request.clone());
         // A variable must name the same object on both servers.
         if expected.is_null() == actual.is_null() {
             self.vault.bind(request, expected, step);
