@@ -14,6 +14,9 @@ const OFF: &str = "this cluster keeps no history: turn it on with sys/config/his
 const SYNCING: &str = "this site is comparing its data with its primary, and its history is incomplete: try again later";
 const STARTING: &str = "the history of this cluster has not begun yet, try again";
 
+/// A promotion, an activation and a restore rewrite all rows of the scope `Node` in one entry, so its history must stay small.
+pub(super) const NODE_BYTES_MAX: u64 = 128 * 1024;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct HistoryConfig {
@@ -38,6 +41,10 @@ impl HistoryConfig {
 
     pub fn read(txn: &mut Txn) -> Result<Self, EngineError> {
         Ok(txn.get_json(&history_keys::config())?.unwrap_or_default())
+    }
+
+    pub(super) fn bytes_max(&self, scope: Scope) -> u64 {
+        if scope == Scope::Node { NODE_BYTES_MAX } else { self.max_bytes }
     }
 
     pub(super) fn oldest_time(&self, now: Timestamp) -> Timestamp {

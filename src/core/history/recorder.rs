@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 
+use super::config::NODE_BYTES_MAX;
 use super::objects::kinds::row_kind;
 use super::rows::{AuthorTag, ChangeKind, ChangeRecord, FormerState, FormerValue};
 use super::{History, SCOPES};
@@ -67,6 +68,10 @@ impl ChangeRecorder for History {
         if changes.is_empty() {
             return Ok(write_ahead);
         }
+        // Retention runs only every few seconds.
+        if changes.iter().any(|change| change.row.scope == Scope::Node) && self.usage.bytes(Scope::Node) > 2 * NODE_BYTES_MAX {
+            return Err(EngineError::Unavailable("this cluster's settings change too fast for their history, try again".to_owned()));
+        }
         changes.iter().for_each(|change| self.usage.add(change.row.scope, change.bytes()));
         let writer = ChangeWriter { stamp: self.next_stamp()?, author: FormerValue::tag_of(&notes.author), notes };
         if txn.bytes_written() + changes.iter().map(RowChange::bytes).sum::<usize>() <= ENTRY_BYTES {
@@ -116,7 +121,9 @@ impl History {
 
     fn changes_of(&self, txn: &mut Txn, notes: &HistoryNotes) -> Result<Vec<RowChange>, EngineError> {
         let mut rows = Vec::new();
-        for (row, _) in txn.written_rows() {
+        // A DR secondary changes its own settings, but neither trims nor undoes.
+        let is_in_service = txn.reader().capabilities().local_writes;
+        for (row, _) in txn.written_rows().filter(|(row, _)| is_in_service || row.scope != Scope::Node) {
             rows.extend(row_kind(&self.mounts, row)?.map(|kind| (row.clone(), matches!(kind, RowKind::Object(..)))));
         }
         let mut changes = Vec::with_capacity(rows.len());

@@ -43,6 +43,10 @@ impl Usage {
         }
     }
 
+    pub fn bytes(&self, scope: Scope) -> u64 {
+        self.of(scope).load(Ordering::Relaxed)
+    }
+
     pub fn add(&self, scope: Scope, bytes: usize) {
         self.of(scope).fetch_add(bytes as u64, Ordering::Relaxed);
     }
@@ -63,7 +67,7 @@ pub(crate) fn history_retention(history: Arc<History>) -> LoopService {
 impl History {
     /// Returns about how many bytes of history this cluster has written and not yet removed.
     pub(crate) fn used_bytes(&self) -> u64 {
-        SCOPES.iter().map(|scope| self.usage.of(*scope).load(Ordering::Relaxed)).sum()
+        SCOPES.iter().map(|scope| self.usage.bytes(*scope)).sum()
     }
 
     async fn run_retention(&self) {
@@ -90,14 +94,15 @@ impl History {
     async fn maintain(&self, scope: Scope, is_counted: &mut bool) -> Result<(), EngineError> {
         let (config, start) = self.update_window(scope).await?;
         self.expire(scope, start.max(Stamp::at(config.oldest_time(self.ctx.now())))).await?;
-        if *is_counted && config.is_enabled() && self.usage.of(scope).load(Ordering::Relaxed) <= config.max_bytes {
+        let bytes_max = config.bytes_max(scope);
+        if *is_counted && config.is_enabled() && self.usage.bytes(scope) <= bytes_max {
             return Ok(());
         }
         let used: u64 = self.count(scope).await?.values().sum();
         *is_counted = true;
         // The margins keep counts rare: each follows writes of at least a tenth of the limit.
-        if used > config.max_bytes / 10 * 9 {
-            self.shrink(scope, config.max_bytes / 4 * 3).await?;
+        if used > bytes_max / 10 * 9 {
+            self.shrink(scope, bytes_max / 4 * 3).await?;
         }
         Ok(())
     }
@@ -129,7 +134,7 @@ impl History {
     }
 
     async fn count(&self, scope: Scope) -> Result<Sizes, BarrierError> {
-        let estimate = self.usage.of(scope).load(Ordering::Relaxed);
+        let estimate = self.usage.bytes(scope);
         let view = self.ctx.store.reader();
         let mut sizes = BTreeMap::new();
         let mut after = Some(Arc::from(history_keys::OWN));
@@ -153,10 +158,10 @@ impl History {
         let mut excess = 0;
         for writer in [Writer::Caller, Writer::DisplayName] {
             let thinned_before = self.next_stamp()?;
-            let estimate = self.usage.of(scope).load(Ordering::Relaxed);
+            let estimate = self.usage.bytes(scope);
             self.thin(scope, thinned_before, writer).await?;
             // A script that still loops must not cause an eviction by what it wrote during the thinning.
-            let written_since = self.usage.of(scope).load(Ordering::Relaxed).saturating_sub(estimate);
+            let written_since = self.usage.bytes(scope).saturating_sub(estimate);
             sizes = self.count(scope).await?;
             excess = sizes.values().sum::<u64>().saturating_sub(target_bytes + written_since);
             if excess == 0 {

@@ -7,6 +7,7 @@ use crate::base::history_keys::OWN;
 use crate::history::SCOPES;
 use crate::testing::eventually;
 use coffer_sdk::Operation::{Delete, Update};
+use coffer_types::limits::BATCH_OPS_MAX;
 use coffer_types::{Scope, Ttl};
 
 const LIMIT: u64 = 1 << 20;
@@ -130,6 +131,21 @@ async fn the_byte_limit_shortens_only_the_largest_mount() {
     assert_has(&results["v1/199"], "byte limit");
     assert_has(&results["v2/data/a"], "restored");
     assert_has(&results["sys/mounts/pki"], "restored");
+}
+
+#[tokio::test]
+async fn the_history_of_the_clusters_settings_fits_into_one_entry() {
+    let test = Fixture::new().await;
+    let change = async |n: usize| test.call(Update, "sys/storage/raft/autopilot/configuration", json!({ "max_trailing_logs": n })).await;
+    for n in 1..BATCH_OPS_MAX / 2 {
+        if let Err(error) = change(n).await {
+            assert_has(&error.to_string(), "too fast");
+        }
+    }
+    assert!(test.count_rows(Scope::Node, OWN) < BATCH_OPS_MAX / 2);
+    eventually("the history is trimmed", || test.count_rows(Scope::Node, OWN) < 400).await;
+    eventually("it is counted", || test.core.pipeline.stages.history.used_bytes() < LIMIT / 4).await;
+    change(1).await.unwrap();
 }
 
 #[tokio::test]
