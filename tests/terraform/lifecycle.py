@@ -18,8 +18,8 @@ NO_RESOURCE = "terraform.run"
 UNDO_COMMAND = "coffer.undo"
 # An undo leaves a replaced mount or namespace alone, because applications may use it by then.
 CONTAINER = re.compile(r"vault_(mount|namespace|\w*backend|database_secrets_mount)\.")
-# The server refuses to delete a key that a mount uses, and to create a second key of one name.
-IRREPLACEABLE = {"vault_identity_oidc_key.federation", "vault_pki_secret_backend_root_cert.main"}
+# The server refuses to delete a key that a mount uses, and to create a second key of one name. The issuer is that root.
+IRREPLACEABLE = {"vault_identity_oidc_key.federation", "vault_pki_secret_backend_root_cert.main", "vault_pki_secret_backend_issuer.main"}
 
 
 @dataclass(frozen=True)
