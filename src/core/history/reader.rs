@@ -24,9 +24,9 @@ pub(crate) enum Retention {
 /// The changes that a reader of the past depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Coverage {
-    /// All of them. A client must not see a row before its creation.
+    /// All changes. A client must not see a row before its creation.
     Complete,
-    /// Those that have replaced a value. An undo reads only objects whose change it has found.
+    /// Changes that replace a value. An undo reads only objects whose change it has found.
     Values,
 }
 

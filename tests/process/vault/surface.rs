@@ -68,7 +68,7 @@ const OTHER_SUDO: [&str; 7] = [
     "/sys/rekey/recovery-key-backup",
 ];
 
-/// What an API description contains.
+/// The operations and paths of an API description.
 #[derive(Default)]
 struct Surface {
     /// Names of the fields, by operation.
