@@ -62,18 +62,12 @@ impl HistoryReader {
         self.get_json(&history_keys::horizon(scope, partition))
     }
 
-    pub(super) fn omission(&self, scope: Scope, partition: &str) -> Result<Option<Omission>, BarrierError> {
-        let horizon = self.horizon(scope, partition)?;
-        let omission: Option<Omission> = self.get_json(&history_keys::omission(scope, partition))?;
-        Ok(omission.filter(|omission| Some(omission.horizon) == horizon))
-    }
-
     /// Returns the first stamp from which the byte limit has left a partition with this `coverage`.
     pub(super) fn start_of(&self, scope: Scope, partition: &str, coverage: Coverage) -> Result<Stamp, BarrierError> {
         let Some(horizon) = self.horizon(scope, partition)? else { return Ok(Stamp(0)) };
         Ok(match coverage {
             Coverage::Complete => horizon,
-            Coverage::Values => self.omission(scope, partition)?.map_or(horizon, |omission| omission.values_start),
+            Coverage::Values => Omission::at(horizon, self.get_json(&history_keys::omission(scope, partition))?).values_start,
         })
     }
 

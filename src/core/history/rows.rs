@@ -25,6 +25,13 @@ pub(super) struct Omission {
     pub horizon: Stamp,
 }
 
+impl Omission {
+    /// Returns `stored` if it applies at `horizon`, and otherwise one that omits nothing.
+    pub fn at(horizon: Stamp, stored: Option<Self>) -> Self {
+        stored.filter(|stored| stored.horizon == horizon).unwrap_or(Self { values_start: horizon, horizon })
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum ChangeKind {

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::trim::{Removal, store_omission, stored_omission};
+use super::trim::{Removal, begins_before, store_omission, stored_omission};
 use crate::base::history_keys::{self, Stamp};
 use crate::history::rows::{ChangeKind, FormerState, Omission};
 use crate::history::{History, HistoryReader};
@@ -13,8 +13,11 @@ use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::EngineError;
 use coffer_types::{RowKey, Scope};
 
-/// A change, and whether it has only created rows that the history has never seen.
-type Classified = (Removal, bool);
+struct ClassifiedChange {
+    removal: Removal,
+    /// Whether the change has only created rows that the history has never seen.
+    is_creation: bool,
+}
 
 impl History {
     /// Removes about `bytes` of a partition that has `size`, and returns how many. Does nothing unless the creations of one display name
@@ -37,7 +40,7 @@ impl History {
         let mut freed = 0;
         while let Some(page) = scan.next_page().await?.filter(|page| begins_before(page, end)) {
             let mut removals = Vec::new();
-            for (removal, is_creation) in self.classify(&page, partition, end)? {
+            for ClassifiedChange { removal, is_creation } in self.classify(&page, partition, end)? {
                 if !is_creation || removal.record.author.display_name != creator {
                     continue;
                 }
@@ -67,7 +70,7 @@ impl History {
         let mut passed_bytes = 0;
         let mut has_values = false;
         while let Some(page) = scan.next_page().await?.filter(|page| begins_before(page, end)) {
-            for (removal, is_creation) in self.classify(&page, partition, end)? {
+            for ClassifiedChange { removal, is_creation } in self.classify(&page, partition, end)? {
                 if passed_bytes >= evicted_bytes && !has_values {
                     return Ok(BTreeMap::new());
                 }
@@ -82,22 +85,18 @@ impl History {
     }
 
     /// Returns the changes of `page` that belong to `partition`.
-    fn classify(&self, page: &[RowKey], partition: &str, end: Stamp) -> Result<Vec<Classified>, EngineError> {
+    fn classify(&self, page: &[RowKey], partition: &str, end: Stamp) -> Result<Vec<ClassifiedChange>, EngineError> {
         let reader = self.reader(&self.begin()?)?;
         let mut changes = Vec::new();
         for key in page {
             if let Some((stamp, _)) = history_keys::split_change(&key.path).filter(|(stamp, own)| *own == partition && *stamp < end) {
                 let removal = self.plan_removal(key, stamp, partition)?;
                 let is_creation = is_first_creation(&reader, key.scope, partition, &removal)?;
-                changes.push((removal, is_creation));
+                changes.push(ClassifiedChange { removal, is_creation });
             }
         }
         Ok(changes)
     }
-}
-
-fn begins_before(page: &[RowKey], end: Stamp) -> bool {
-    *page[0].path < *history_keys::changes_from(end)
 }
 
 /// A creation after a deletion stays: without it, an undo would take the new object for the deleted one.

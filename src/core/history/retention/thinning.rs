@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use super::trim::begins_before;
 use crate::base::history_keys::{self, Stamp};
 use crate::history::objects::kinds::row_kind;
 use crate::history::rows::{ChangeRecord, FormerState, FormerValue};
@@ -109,9 +110,8 @@ impl History {
 
     async fn remove_empty_records(&self, scope: Scope, before: Stamp) -> Result<(), EngineError> {
         let changes = history_keys::changes(scope);
-        let end = history_keys::changes_from(before);
         let mut scan = PagedScan::new(&self.ctx, &changes);
-        while let Some(page) = scan.next_page().await?.filter(|page| *page[0].path < *end) {
+        while let Some(page) = scan.next_page().await?.filter(|page| begins_before(page, before)) {
             self.ctx.write_each(&page, remove_if_empty).await?;
         }
         Ok(())

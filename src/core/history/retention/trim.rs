@@ -96,11 +96,15 @@ impl History {
     }
 }
 
-/// Returns the horizon of a partition, and the start of its values. Without an omission, both are equal.
+/// Reports whether a page of change records has any before `end`.
+pub(super) fn begins_before(page: &[RowKey], end: Stamp) -> bool {
+    page.first().is_some_and(|first| *first.path < *history_keys::changes_from(end))
+}
+
+/// Returns the horizon of a partition, and the start of its values.
 pub(super) fn stored_omission(txn: &mut Txn, scope: Scope, partition: &str) -> Result<Omission, BarrierError> {
     let horizon = txn.get_json(&history_keys::horizon(scope, partition))?.unwrap_or_default();
-    let stored: Option<Omission> = txn.get_json(&history_keys::omission(scope, partition))?;
-    Ok(stored.filter(|stored| stored.horizon == horizon).unwrap_or(Omission { values_start: horizon, horizon }))
+    Ok(Omission::at(horizon, txn.get_json(&history_keys::omission(scope, partition))?))
 }
 
 pub(super) fn store_omission(txn: &mut Txn, scope: Scope, partition: &str, omission: Omission) {
