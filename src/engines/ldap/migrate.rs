@@ -18,7 +18,7 @@ use coffer_sdk::migrate::MountImport;
 use coffer_sdk::toolkit::{PasswordRotation, StoredObject};
 use coffer_types::{fields_of, object};
 
-/// Records of the last rotation, and settings of logins, which the row has because the auth method `ldap` has the same type of row.
+/// The former password, the time of its rotation, which no request can write, and settings of logins, which the row has because the auth method `ldap` has the same type of row.
 const WITHOUT_EFFECT: [&str; 13] = [
     "deny_null_bind",
     "dereference_aliases",
@@ -91,11 +91,23 @@ pub(super) fn migrate(import: &mut MountImport<'_>) -> Result<(), BackupError> {
         }
         WITHOUT_EFFECT.iter().for_each(|name| drop(stored.remove(*name)));
     })?;
+    take_rotation_time(import)?;
     import.create_all("role/", "role/", "LDAP roles", |stored| {
         stored.remove("name");
     })?;
     take_static_roles(import)?;
     take_sets(import)
+}
+
+fn take_rotation_time(import: &mut MountImport<'_>) -> Result<(), BackupError> {
+    let source: Value = import.backup.json(&format!("{}{}", import.entry.rows, config::ROW))?.unwrap_or_default();
+    let Some(rotated) = source["LDAP"]["last_bind_password_rotation"].as_str().and_then(timestamp) else { return Ok(()) };
+    import.write(|storage| {
+        if let Ok(Some(mut config)) = storage.get_json::<Config>(config::ROW) {
+            config.rotated = rotated.secs();
+            storage.put_json(config::ROW, &config);
+        }
+    })
 }
 
 fn take_static_roles(import: &mut MountImport<'_>) -> Result<(), BackupError> {

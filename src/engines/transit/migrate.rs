@@ -4,9 +4,9 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::import::WRAPPING_KEY;
-use super::transit_key::{self, TransitKey};
+use super::transit_key::{self, Restored, TransitKey};
 use super::{backup_form, settings};
-use coffer_migrate::BackupError;
+use coffer_migrate::{BackupError, timestamp};
 use coffer_sdk::base64;
 use coffer_sdk::migrate::MountImport;
 use coffer_types::Secret;
@@ -24,6 +24,14 @@ struct KeyHead {
     key_type: u64,
     #[serde(default)]
     soft_deleted: bool,
+    #[serde(default)]
+    restore_info: Option<SourceRestore>,
+}
+
+#[derive(Deserialize)]
+struct SourceRestore {
+    time: String,
+    version: u32,
 }
 
 pub(super) fn migrate(import: &mut MountImport<'_>) -> Result<(), BackupError> {
@@ -57,7 +65,8 @@ pub(super) fn migrate(import: &mut MountImport<'_>) -> Result<(), BackupError> {
                 import.report.carry("wrapping keys");
             }
             Ok((_, key, versions)) => {
-                let key = TransitKey { restored: None, ..key };
+                let restored = head.restore_info.and_then(|info| Some(Restored { at: timestamp(&info.time)?.0, version: info.version }));
+                let key = TransitKey { restored, ..key };
                 for (number, version) in (key.first()..).zip(&versions) {
                     import.write(|storage| transit_key::put_version(storage, &name, number, version))?;
                 }

@@ -80,6 +80,11 @@ pub(super) fn differences(source: &Fields, target: &Fields) -> Vec<String> {
     changed.map(|(name, _)| name).chain(cleared(source, target)).cloned().collect()
 }
 
+/// Reports whether the only difference is one that the target makes itself: without an issuer, Vault gives each role its default hash.
+pub(super) fn is_changed_by_target(source: &Fields, target: &Fields) -> bool {
+    differences(source, target) == ["signature_bits"] && target.get("signature_bits").is_some_and(|bits| *bits == 256)
+}
+
 /// Returns the lists that only the target has: some endpoints omit empty ones.
 fn cleared<'f>(source: &'f Fields, target: &'f Fields) -> impl Iterator<Item = &'f String> {
     target.iter().filter(|(name, value)| value.is_array() && !is_empty(value) && !source.contains_key(*name)).map(|(name, _)| name)

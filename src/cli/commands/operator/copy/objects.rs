@@ -99,6 +99,10 @@ impl Object<'_> {
         if different.as_ref().is_some_and(Vec::is_empty) {
             return Ok(());
         }
+        if let Some(target) = target.as_ref().filter(|target| scope.verifies() && fields::is_changed_by_target(&source, target)) {
+            note_unkept(scope, path, &source, target);
+            return Ok(());
+        }
         let update = different.map(|names| format!("different: {}", names.join(", ")));
         if !self.may_write(carry, update.as_deref(), dependency) {
             return Ok(());

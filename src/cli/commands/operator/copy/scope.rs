@@ -66,6 +66,10 @@ impl<'p> Scope<'p> {
         Self { pass: self.pass, source: self.source.in_namespace(&namespace), target: self.target.in_namespace(&namespace), namespace }
     }
 
+    pub(super) fn verifies(&self) -> bool {
+        self.pass.mode == Mode::Verify
+    }
+
     pub(super) fn writes(&self) -> bool {
         self.pass.mode == Mode::Write
     }
