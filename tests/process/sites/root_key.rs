@@ -5,7 +5,8 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use crate::support::manual::shows;
+use crate::support::dr::promote;
+use crate::support::manual::{run_commands, shows};
 use crate::support::roles::{TIMEOUT, put, read};
 use crate::support::snapshots::snapshot;
 use coffer_testkit::cluster::dr::{self, add_dr_secondary};
@@ -35,6 +36,12 @@ fn replace_root_key(cluster: &mut Cluster, family: &str) -> Value {
 
 fn epoch(node: &Node, token: &str) -> u64 {
     node.get("sys/key-status", token).unwrap().1["data"]["root_key_epoch"].as_u64().unwrap_or(0)
+}
+
+/// Returns the authorities whose certificates the node accepts on its cluster port.
+fn trusted_authorities(node: &Node) -> String {
+    let identity: Value = serde_json::from_slice(&fs::read(node.folder().join("node-identity.json")).unwrap()).unwrap();
+    identity["ca_pem"].as_str().unwrap().to_owned()
 }
 
 fn seal_count(node: &Node) -> usize {
@@ -186,6 +193,57 @@ fn no_root_key_is_replaced_while_a_stolen_site_may_have_the_certificate_of_a_mem
         assert_eq!(challenge(&site.nodes[0]).0, 200);
     }
     assert_eq!(primary.active().get(&format!("{API}/primary/compromised"), &root).unwrap().1["data"]["root_key_exposed"], false);
+}
+
+#[test]
+fn a_stolen_dr_secondary_is_shut_out_with_the_site_that_it_copies() {
+    let folder = tempfile::tempdir().unwrap();
+    let [mut primary, mut copied, other] = Set::new(folder.path()).secondary("copied").secondary("other").start();
+    let (root, old_keys) = (primary.root.clone(), primary.keys.clone());
+    let thief = Cluster::start(folder.path(), "copy", 1);
+    add_dr_secondary(copied.active(), &copied.token, &thief, "copy");
+    let commands = r#"
+        coffer site remove -compromised -force copy    # → has the certificate authority of "copied"
+        coffer site remove -compromised copied"#;
+    run_commands(folder.path(), &primary, commands);
+    copied.nodes[0].kill();
+    replace_root_key(&mut primary, REKEY);
+    put(primary.active(), &root, "after", "after");
+    wait_for_value(&other.nodes[0], &other.token, "after");
+
+    let stolen = &thief.nodes[0];
+    promote(stolen, &old_keys);
+    wait_until("the copy is rejected", TIMEOUT, || performance::status(stolen).to_string().contains("was revoked"));
+    assert_eq!(read(stolen, &copied.token, "old").as_deref(), Some("old"));
+    assert_eq!(read(stolen, &copied.token, "after"), None);
+    assert_eq!(primary.active().get("shared/after", &copied.token).unwrap().0, 403);
+
+    let replacement = Cluster::start(folder.path(), "replacement", 1);
+    let token = activate(primary.active(), &root, &replacement, "copied");
+    wait_for_value(&replacement.nodes[0], &token, "after");
+    assert_eq!(read(stolen, &copied.token, "after"), None);
+}
+
+#[test]
+fn a_cluster_that_is_restored_on_new_machines_has_another_authority_than_its_stolen_dr_secondary() {
+    let folder = tempfile::tempdir().unwrap();
+    let [mut first, _thief] = Set::new(folder.path()).dr_secondary("copy").start();
+    let root = first.root.clone();
+    let backup = folder.path().join("backup.snap").display().to_string();
+    snapshot(first.active(), &root, &["save", &backup], 0);
+    let stolen_authority = trusted_authorities(&first.nodes[0]);
+    first.nodes[0].kill();
+
+    let mut restored = Cluster::start(folder.path(), "restored", 1);
+    snapshot(&restored.nodes[0], &restored.root, &["restore", "-force", &backup], 0);
+    restored.nodes[0].kill();
+    restored.restart(0, &first.keys);
+    wait_for_value(&restored.nodes[0], &root, "old");
+    (restored.root, restored.keys) = (root.clone(), first.keys.clone());
+    replace_root_key(&mut restored, REKEY);
+    assert_eq!(epoch(restored.active(), &root), 1);
+    assert!(!trusted_authorities(&restored.nodes[0]).contains(&stolen_authority));
+    assert_eq!(dr::status(&restored.nodes[0])["mode"], "disabled");
 }
 
 mod heavy {

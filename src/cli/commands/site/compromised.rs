@@ -13,6 +13,7 @@ use crate::invocation::Invocation;
 use crate::set_folder::SetFolder;
 
 const FAILED: &str = "Error shutting out the site";
+const DR_STATUS: &str = "sys/replication/dr/status";
 const COMPROMISED: &str = "sys/replication/performance/primary/compromised";
 
 pub(super) fn run(run: &mut Invocation) -> Outcome {
@@ -25,6 +26,7 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
         Ok(sites)
     };
     let sites = find_survivors()?;
+    check_no_dr_secondary(&sites, id)?;
     let (_, primary) = sites.primary()?;
     // Also proves the permission, before anything changes.
     let before = primary.call(FAILED, ApiCall::get(COMPROMISED))?;
@@ -56,6 +58,21 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
         "The site {id:?} is removed, but other sites are still exposed:\n  {}\nStart or remove them, log in again, and repeat this command.",
         problems.join("\n  ")
     )))
+}
+
+/// A DR secondary can act as a node of the site that it copies, whatever is revoked there.
+fn check_no_dr_secondary(sites: &LiveSites, id: &str) -> Result<(), Failure> {
+    for (copied, site) in &sites.0 {
+        let status = site.client.clone().with_token(None).data(ApiCall::get(DR_STATUS)).map_err(|error| error.during(FAILED))?;
+        let is_member = site.member(id).is_some();
+        if !is_member && texts(&status["known_secondaries"]).iter().any(|secondary| secondary == id) {
+            return Err(Failure::remote(format!(
+                "Nothing was changed. {id:?} is a DR secondary, and has the certificate authority of {copied:?}. Move the primary to \
+                 another site if it is there, and remove {copied:?} as compromised."
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Describes each member whose certificate is exposed, or is not the one that the site itself reports.

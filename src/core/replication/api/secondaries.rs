@@ -124,9 +124,10 @@ impl Replication {
             reply.warnings.extend(self.voters_warning(txn, &id, member)?);
         }
         if dry_run::is_requested(call)? {
+            let stolen = if self.site.is_dr() { "treat this cluster as stolen too" } else { "use `site remove -compromised` instead" };
             return Ok(dry_run::instead_of(reply.warn(format!(
                 "The secondary {id:?} receives no more updates, and keeps its current data and keys. Connecting it again needs a new \
-                 activation token. If it was stolen, use `site remove -compromised` instead."
+                 activation token. If it was stolen, {stolen}."
             ))));
         }
         txn.delete(keys::secondary(self.log, &id));
