@@ -250,8 +250,9 @@ impl Client {
         if let Some(explain) = self.explain {
             return Err(CallError::Printed(self.printed_call(explain, call)));
         }
-        let url = self.url(call);
-        let mut response = self.follow(
+        let client = self.at_first_cluster();
+        let url = client.url(call);
+        let mut response = client.follow(
             call.method,
             &url,
             self.headers(call),
@@ -278,11 +279,12 @@ impl Client {
         if let Some(explain) = self.explain {
             return Err(CallError::Printed(self.printed_call(explain, &call)));
         }
-        let url = self.url(&call);
+        let client = self.at_first_cluster();
+        let url = client.url(&call);
         let mut headers = self.headers(&call);
         // The server can reject or redirect the request before the body is sent.
         headers.push(("Expect".to_owned(), "100-continue".to_owned()));
-        let mut response = self.follow(
+        let mut response = client.follow(
             "POST",
             &url,
             headers,

@@ -238,6 +238,10 @@ impl Connection {
         let urls = Vec::from_iter(nodes.iter().take(SITES_MAX).map(|node| node.url.as_str()));
         let defaults = ServerInFile { address: (!urls.is_empty()).then(|| urls.join(",")), ..ServerInFile::default() };
         let mut connection = Self::gather(parsed, &ADDRESSES, &defaults)?;
+        if let Some(first) = nodes.first().filter(|first| !first.site.is_empty() && !ADDRESSES.iter().any(is_given)) {
+            let cluster = Vec::from_iter(nodes.iter().filter(|node| node.site == first.site).map(|node| node.url.as_str()));
+            connection.sites = Arc::new(connection.sites.with_first_cluster(&cluster));
+        }
         if connection.ca_cert.is_none() && connection.ca_path.is_none() && nodes.iter().any(|node| node.url == connection.address) {
             connection.ca_cert = folder.ca_cert().map(|file| file.display().to_string());
         }

@@ -35,16 +35,21 @@ pub fn secret(question: &str, is_allowed: bool) -> Result<Secret<String>, Failur
 /// Prompts for `count` unseal keys.
 ///
 /// # Errors
-/// As [`secret`].
+/// As [`secret`], and if a key is repeated.
 pub fn unseal_keys(count: u8, is_allowed: bool) -> Result<Vec<Secret<String>>, Failure> {
-    let prompt = |number| {
+    let mut keys: Vec<Secret<String>> = Vec::new();
+    for number in 1..=count {
         let key = secret(&format!("Unseal Key {number} of {count} (will be hidden): "), is_allowed);
         if is_allowed && is_terminal() {
             eprintln!();
         }
-        key
-    };
-    (1..=count).map(prompt).collect()
+        let key = key.map_err(|failure| failure.during(&format!("Error reading unseal key {number} of {count}")))?;
+        if let Some(earlier) = keys.iter().position(|earlier| earlier.expose() == key.expose()) {
+            return Err(Failure::local(format!("key {number} is the same as key {}: {count} different keys are needed", earlier + 1)));
+        }
+        keys.push(key);
+    }
+    Ok(keys)
 }
 
 /// Returns the first line without surrounding blanks.

@@ -25,26 +25,22 @@ const REFUSALS_MAX: u32 = 12;
 /// Precedes each `kv` command. Its response doesn't distinguish an unknown token from one without permissions.
 const PREFLIGHT: &str = "sys/internal/ui/mounts/";
 
-/// Paths that manage the members of a set, and that only its primary serves. Those that change the role of a site are not among them.
-const PRIMARY_PATHS: [&str; 4] = [
+/// Paths that manage a set, and that only its primary serves. Those that demote or promote one site are not among them.
+const PRIMARY_PATHS: [&str; 6] = [
     "sys/replication/performance/primary/compromised",
     "sys/replication/performance/primary/paths-filter/",
     "sys/replication/performance/primary/revoke-secondary",
     "sys/replication/performance/primary/secondary-token",
+    "sys/replication/performance/switchover",
+    "sys/storage/raft/snapshot-auto/set-config",
 ];
 
+/// Paths that operate one node.
+const NODE_PATHS: [&str; 4] = ["sys/init", "sys/seal", "sys/storage/raft/join", "sys/unseal"];
+
 /// Paths that operate one cluster, which must not depend on its health.
-const SITE_PATHS: [&str; 9] = [
-    "sys/generate-root",
-    "sys/init",
-    "sys/rekey",
-    "sys/replication/dr/",
-    "sys/replication/performance/",
-    "sys/seal",
-    "sys/step-down",
-    "sys/storage/",
-    "sys/unseal",
-];
+const SITE_PATHS: [&str; 6] =
+    ["sys/generate-root", "sys/rekey", "sys/replication/dr/", "sys/replication/performance/", "sys/step-down", "sys/storage/"];
 
 type Outcome = Result<ProxiedResponse, CallError>;
 
@@ -81,23 +77,28 @@ fn is_failover_error(response: &ProxiedResponse) -> bool {
 }
 
 impl Sites {
-    /// Tries the other sites of the set if the client's own is a secondary, which has then done nothing.
+    /// Tries the other sites of the set if the first one has done nothing: it is a secondary, sealed or down.
     fn send_to_primary(&self, client: &Client, request: &SiteRequest) -> Outcome {
-        let response = client.send_to_address(request)?;
-        let is_secondary = response.status == 400 && String::from_utf8_lossy(&response.body).contains("call its primary");
-        if !is_secondary {
-            return Ok(response);
+        let outcome = client.at_first_cluster().send_to_address(request);
+        let has_done_nothing = match &outcome {
+            Ok(response) if response.status == 400 => mentions(response, "call its primary"),
+            Ok(response) => response.status == 503 && mentions(response, "Vault is sealed"),
+            Err(error) => error.is_unsent(),
+        };
+        if !has_done_nothing {
+            return outcome;
         }
+        self.find_primary(client, self.all()).map_or(outcome, |primary| primary.send_to_address(request))
+    }
+
+    fn find_primary(&self, client: &Client, candidates: Vec<Arc<Site>>) -> Option<Client> {
         let is_primary = |site: &Arc<Site>| {
             let probe = client.at_site(site).probe("sys/replication/performance/status", PATIENCE);
             let status = probe.and_then(|probe| serde_json::from_slice::<serde_json::Value>(&probe.body).ok());
             status.is_some_and(|status| status["data"]["mode"] == "primary" && status["data"]["state"] == "running")
         };
         let is_member = |site: &Arc<Site>| site.health(client) >= Health::CutOff && !self.is_foreign(client, site);
-        match self.all().into_iter().filter(is_member).find(is_primary) {
-            Some(primary) => client.at_site(&primary).send_to_address(request),
-            None => Ok(response),
-        }
+        candidates.into_iter().filter(is_member).find(is_primary).map(|primary| client.at_site(&primary))
     }
 
     pub(crate) fn send(&self, client: &Client, mut request: SiteRequest) -> Outcome {
@@ -108,8 +109,18 @@ impl Sites {
         if request.is_at(&PRIMARY_PATHS) {
             return self.send_to_primary(client, &request);
         }
-        if request.is_at(&SITE_PATHS) {
+        // All calls of a rekey need the primary. Key shares go only to nodes of the operator's list.
+        if request.is_at(&["sys/rekey"])
+            && !self.first_cluster.is_empty()
+            && let Some(primary) = self.find_primary(client, self.configured.clone())
+        {
+            return primary.send_to_address(&request);
+        }
+        if request.is_at(&NODE_PATHS) {
             return client.send_to_address(&request);
+        }
+        if request.is_at(&SITE_PATHS) {
+            return client.at_first_cluster().send_to_address(&request);
         }
         let mut key = [0; 16];
         getrandom::fill(&mut key).map_err(|error| CallError::Local(Failure::local(format!("no randomness: {error}"))))?;

@@ -26,6 +26,8 @@ pub(crate) const SITES_MAX: usize = 16;
 #[derive(Debug, Default)]
 pub struct Sites {
     configured: Vec<Arc<Site>>,
+    /// The configured addresses that are known to be nodes of one cluster with the first.
+    first_cluster: Vec<Arc<Site>>,
     learned: Mutex<Vec<Arc<Site>>>,
     session: Session,
     /// The replication set of the first site that has reported one.
@@ -35,6 +37,12 @@ pub struct Sites {
 impl Sites {
     pub(crate) fn new(configured: Vec<Arc<Site>>) -> Self {
         Self { configured, ..Self::default() }
+    }
+
+    /// Returns the same sites, of which those at `addresses` are the nodes of the first one's cluster.
+    pub(crate) fn with_first_cluster(&self, addresses: &[&str]) -> Self {
+        let first_cluster = self.configured.iter().filter(|site| addresses.contains(&site.address.as_str())).cloned().collect();
+        Self { first_cluster, ..Self::new(self.configured.clone()) }
     }
 
     fn all(&self) -> Vec<Arc<Site>> {
@@ -109,6 +117,12 @@ impl Client {
             sites.learn([client.address()].into_iter().chain(others.iter().filter_map(Value::as_str)));
         }
         true
+    }
+
+    /// Returns a client for the cluster of the first address: at another of its nodes, if that one is down or sealed.
+    pub(crate) fn at_first_cluster(&self) -> Self {
+        let serving = self.connection().sites.first_cluster.iter().find(|node| node.health(self) >= Health::CutOff);
+        serving.map_or_else(|| self.clone(), |node| self.at_site(node))
     }
 
     /// Returns a client for the site that a request would go to now.

@@ -123,16 +123,21 @@ impl Machine {
             return Err(Failure::local(format!("the invitation is of another set than the node in {}", self.data_folder.display())));
         }
         if (progress.site.as_str(), &progress.address, progress.set.as_deref()) != (site, &self.address.api_url(), set) {
-            return Err(self.has_data(&format!("the node {} of the site {:?}", progress.address, progress.site)));
+            let mut failure = self.has_data(&format!("the node {} of the site {:?}", progress.address, progress.site));
+            if progress.set.is_none() && progress.stage == Stage::Prepared {
+                failure.text.push_str(". That node was never initialized, so also erase the folder of its set, ~/.config/coffer/set");
+            }
+            return Err(failure);
         }
         Ok(Some(progress))
     }
 
     /// Returns the error for a data folder that contains `content`.
     pub fn has_data(&self, content: &str) -> Failure {
-        let folder = self.data_folder.display();
+        let (folder, file) = (self.data_folder.display(), self.config_file.display());
         Failure::local(format!(
-            "this machine has data: {folder} contains {content}. Nothing was changed. To start over, stop the server and erase that folder"
+            "this machine has data: {folder} contains {content}. Nothing was changed. To start over, stop the server, erase that folder, \
+             and move {file} away"
         ))
     }
 
