@@ -202,6 +202,8 @@ pub struct Node {
     pub state: NodeState,
     /// Whether it votes in its cluster.
     pub is_voter: bool,
+    /// Whether it is in the operator's list of nodes, but no member of its cluster.
+    pub is_only_listed: bool,
     /// Whether it follows the log of the active node closely.
     pub is_caught_up: bool,
     /// The reason why it is unreachable.

@@ -129,6 +129,41 @@ fn after_a_failover_the_first_finding_explains_it() {
 }
 
 #[test]
+fn a_site_that_is_cut_off_or_lacks_its_quorum_has_one_finding_with_that_cause() {
+    let findings = |states: [NodeState; 3]| {
+        let mut set = protected(3);
+        lose(&mut set, 1);
+        set.sites[1].nodes = states.map(|state| Node { state, is_voter: true, ..Node::default() }).into();
+        Vec::from_iter(Report::of(set).problems().map(|finding| format!("{} {}", finding.message, finding.advice)))
+    };
+    let cut_off = findings([NodeState::Active, NodeState::Standby, NodeState::Standby]);
+    assert_eq!(cut_off, ["us runs, but eu can't reach it. Repair the network between the cluster ports of the sites."]);
+    let without_quorum = findings([NodeState::Standby, NodeState::Unreachable, NodeState::Unreachable]);
+    assert!(without_quorum[0].starts_with("us has no quorum. Unsealed nodes: 1 of 3."), "{without_quorum:?}");
+    assert!(without_quorum[1..].iter().all(|finding| finding.ends_with("does not respond. Start it.")), "{without_quorum:?}");
+}
+
+#[test]
+fn the_advice_for_a_failover_names_a_broken_link_or_a_missing_voter() {
+    let mut set = protected(3);
+    set.sites[1].failover_obstacle = Some("too few voters respond".into());
+    set.sites[1].failover_voters = [("ap".into(), false)].into();
+    let advice = |set: &Set| Report::of(set.clone()).findings.remove(0).advice;
+    assert!(advice(&set).starts_with("us can't reach ap."));
+    set.sites[0].failover_voters.remove("ap");
+    assert!(advice(&set).starts_with("The set has 2 voters, and needs 3"));
+}
+
+#[test]
+fn the_advice_names_the_address_of_its_site() {
+    let mut set = protected(3);
+    set.sites[1].nodes[0].api_address = "https://us1".into();
+    set.sites[1].nodes[2].state = NodeState::Unreachable;
+    let advice = Report::of(set).findings.remove(0).advice;
+    assert!(advice.ends_with("`coffer operator raft remove-peer -address=https://us1 us3`."), "{advice}");
+}
+
+#[test]
 fn a_node_may_stop_only_if_the_set_keeps_serving() {
     let may_stop = |set: &Set, site: usize, node: usize| set.may_stop(&set.sites[site], &set.sites[site].nodes[node]);
     let mut set = protected(3);

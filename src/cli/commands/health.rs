@@ -1,6 +1,6 @@
 //! `health`: all nodes of all sites, and the findings about them. Not in Vault's client.
 
-use coffer_health::{Finding, Kind, Node, Report, Severity, Site, SiteState};
+use coffer_health::{Finding, Kind, Node, NodeState, Report, Severity, Site, SiteState};
 use serde_json::json;
 
 use super::operator::inspect::byte_size;
@@ -30,7 +30,7 @@ fn health(run: &mut Invocation) -> Outcome {
     let client = client_with_dr_token(run)?;
     let listed = SetFolder::locate().map_or(Ok(Vec::new()), |folder| folder.nodes())?;
     let report = match read_report(&client) {
-        Ok(Some(report)) => add_silent_sites(report, &client, &listed),
+        Ok(Some(report)) => add_unreported_nodes(report, &client, &listed),
         Ok(None) => return Err(Failure::remote("The server runs an earlier release, which has no health report.")),
         Err(error) if error.is_rejection() || client.explains() || listed.is_empty() => {
             return Err(error.during("Error reading the health report"));
@@ -66,16 +66,26 @@ fn probe_listed(client: &Client, listed: &[ListedNode]) -> Result<Report, Failur
     Ok(report)
 }
 
-/// Probes the listed nodes of the sites without an active node, which no other site can describe.
-fn add_silent_sites(report: Report, client: &Client, listed: &[ListedNode]) -> Report {
+/// Probes the listed nodes that no site describes: those of a site without an active node, and those that have not joined.
+fn add_unreported_nodes(report: Report, client: &Client, listed: &[ListedNode]) -> Report {
     let mut set = report.set.clone();
-    for site in set.sites.iter_mut().filter(|site| site.state == SiteState::Unreachable) {
-        let mut urls: Vec<&str> = listed.iter().filter(|node| node.site == site.id).map(|node| node.url.as_str()).collect();
-        if urls.is_empty() {
+    for site in &mut set.sites {
+        let is_silent = site.state == SiteState::Unreachable;
+        let is_unreported = |url: &&str| is_silent || !site.nodes.is_empty() && site.nodes.iter().all(|node| node.api_address != *url);
+        let listed_urls = listed.iter().filter(|node| node.site == site.id).map(|node| node.url.as_str());
+        let mut urls: Vec<&str> = listed_urls.filter(is_unreported).collect();
+        if is_silent && urls.is_empty() {
             urls.push(&site.api_address);
         }
         let nodes: Vec<NodeClient> = urls.into_iter().filter_map(|url| NodeClient::new(client, url).ok()).collect();
-        site.nodes = nodes.iter().zip(probe_all(&nodes)).map(|(node, status)| node_of(node, status.as_ref())).collect();
+        let probed = nodes.iter().zip(probe_all(&nodes)).map(|(node, status)| node_of(node, status.as_ref()));
+        if is_silent {
+            site.nodes = probed.collect();
+        } else {
+            // An unsealed node is a member that the list names by another address.
+            let outsiders = probed.filter(|node| matches!(node.state, NodeState::Sealed | NodeState::Unreachable));
+            site.nodes.extend(outsiders.map(|node| Node { is_only_listed: true, is_voter: false, ..node }));
+        }
     }
     if set == report.set { report } else { Report::of(set) }
 }

@@ -1,11 +1,12 @@
 //! Rules for automated snapshots.
 
-use super::{Findings, MINUTE_MS, Subject, roughly};
+use super::{Findings, MINUTE_MS, Subject, command_at, roughly};
 use crate::Severity::Warning;
 use crate::{Backup, Kind, Set, Site};
 
 /// Time for saving and verifying a snapshot, besides one missed interval.
 const SLACK_MS: u64 = 10 * MINUTE_MS;
+const SCHEDULES: &str = "sys/storage/raft/snapshot-auto";
 
 pub(super) fn check(set: &Set, findings: &mut Findings) {
     for site in &set.sites {
@@ -15,7 +16,7 @@ pub(super) fn check(set: &Set, findings: &mut Findings) {
                 check_running(set, site, backup, findings);
             } else if let Some(obstacle) = backup.obstacle.as_ref().filter(|_| !site.is_filtered) {
                 let message = format!("As the primary, {} could not save the snapshots {:?}: {obstacle}.", site.id, backup.name);
-                let advice = format!("At that site: `coffer write sys/storage/raft/snapshot-auto/credentials/{} …`.", backup.name);
+                let advice = format!("Run {}.", command_at(site, "write", &format!("{SCHEDULES}/credentials/{} …", backup.name)));
                 findings.add(Kind::BackupNotReady, Warning, Subject::Site(site), message, advice);
             }
         }
@@ -24,7 +25,7 @@ pub(super) fn check(set: &Set, findings: &mut Findings) {
 
 fn check_running(set: &Set, site: &Site, backup: &Backup, findings: &mut Findings) {
     let (subject, name) = (Subject::Site(site), &backup.name);
-    let advice = format!("Repair its destination. At {}: `coffer read sys/storage/raft/snapshot-auto/status/{name}`.", site.id);
+    let advice = format!("Repair its destination. See {}.", command_at(site, "read", &format!("{SCHEDULES}/status/{name}")));
     if let Some(error) = &backup.error {
         findings.add(Kind::BackupFailing, Warning, subject, format!("The snapshot {name:?} fails at {}: {error}.", site.id), &advice);
     }

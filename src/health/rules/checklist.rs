@@ -8,7 +8,10 @@ pub(super) fn check(set: &Set, findings: &mut Findings) {
     let mut open = |message: &str, advice: &str| findings.add(Kind::Checklist, Notice, Subject::Set, message, advice);
     let small: Vec<&str> = set.sites.iter().filter(|site| matches!(site.voters().count(), 1 | 2)).map(|site| site.id.as_str()).collect();
     if !small.is_empty() {
-        open(&format!("Fewer than three voters: {}.", small.join(", ")), "Add nodes, so that a site survives the loss of one.");
+        open(
+            &format!("Fewer than three voters: {}.", small.join(", ")),
+            "Add nodes, so that a site survives the loss of one: `coffer site invite -add`.",
+        );
     }
     if let Some(nodes) = nodes_where(set, |machine| machine.has_plaintext_listener) {
         open(&format!("A listener has no TLS: {nodes}."), "Set `tls_cert_file` and `tls_key_file`.");

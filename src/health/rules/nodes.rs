@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{DAY_MS, Findings, SYNCHRONIZE_CLOCKS, Subject, clock_skew, expiry};
+use super::{DAY_MS, Findings, SYNCHRONIZE_CLOCKS, Subject, clock_skew, command_at, expiry};
 use crate::Severity::{Critical, Notice, Warning};
-use crate::{Kind, Node, NodeState, Process, Set, Site};
+use crate::{Kind, Node, NodeState, Process, Set, Site, SiteState};
 
 const DISK_LOW_BYTES: u64 = 1 << 30;
 /// Twice the free space below which a node rejects writes.
@@ -42,14 +42,22 @@ fn check_state(site: &Site, node: &Node, findings: &mut Findings) {
         NodeState::Unreachable if site.nodes.iter().all(|other| other.state == NodeState::Unreachable) => {}
         NodeState::Unreachable => {
             let message = format!("{name} does not respond.");
-            let advice = format!("Start it. If it is lost, remove it: `coffer operator raft remove-peer {}` at {}.", node.name, site.id);
+            let advice = match site.state {
+                _ if node.is_only_listed => {
+                    "It has not joined: run `coffer setup -join` there, or delete its line in the file `nodes`.".to_owned()
+                }
+                // A removal needs an active node.
+                SiteState::Unreachable => "Start it.".to_owned(),
+                _ => format!("Start it. If it is lost, remove it: {}.", command_at(site, "operator raft remove-peer", &node.name)),
+            };
             findings.add(Kind::NodeUnreachable, Warning, subject, message, advice);
         }
         NodeState::Sealed => {
             let advice = format!("Unseal it: `coffer operator unseal -address={}`.", node.api_address);
             findings.add(Kind::NodeSealed, Warning, subject, format!("{name} is sealed."), advice);
         }
-        NodeState::Standby if !node.is_caught_up => {
+        // Only the active node measures how far a standby has followed.
+        NodeState::Standby if !node.is_caught_up && site.state != SiteState::Unreachable => {
             let message = format!("{name} does not follow the log of its cluster.");
             findings.add(
                 Kind::NodeBehind,

@@ -1,6 +1,6 @@
 //! Rules for replication between sites, and for the work of each site.
 
-use super::{DAY_MS, Findings, MINUTE_MS, SYNCHRONIZE_CLOCKS, Subject, clock_skew, expiry, roughly, wall_time};
+use super::{DAY_MS, Findings, MINUTE_MS, SYNCHRONIZE_CLOCKS, Subject, clock_skew, command_at, expiry, roughly, wall_time};
 use crate::Severity::{Critical, Notice, Warning};
 use crate::{Kind, NodeState, Set, Site, SiteState, Takeover, TakeoverCause};
 
@@ -9,12 +9,16 @@ const LAG_MAX_MS: u64 = MINUTE_MS;
 const FAILOVER_SHOWN_MS: u64 = 7 * DAY_MS;
 const DR_TOKEN_MARGIN_MS: u64 = 14 * DAY_MS;
 const ISSUER_MARGIN_MS: u64 = 30 * DAY_MS;
+const VOTERS_MIN: usize = 3;
+const REPAIR_NETWORK: &str = "Repair the network between the cluster ports of the sites.";
 
 pub(super) fn check(set: &Set, findings: &mut Findings) {
     match set.primary() {
         Some(primary) => check_primary(set, primary, findings),
         None => {
-            let advice = if set.settings().is_some_and(|settings| settings.auto_failover) {
+            let advice = if set.sites.iter().any(is_cut_off) {
+                "Other sites run, but this one can't reach them: run `coffer health` at one of them, and repair the network."
+            } else if set.settings().is_some_and(|settings| settings.auto_failover) {
                 "Start a majority of the sites: they elect a primary."
             } else {
                 "Start and unseal the primary. If it is lost, promote the secondary that `coffer replication topology` names."
@@ -28,8 +32,52 @@ pub(super) fn check(set: &Set, findings: &mut Findings) {
     }
     if let Some(obstacle) = set.sites.iter().find_map(|site| site.failover_obstacle.as_ref()) {
         let message = format!("The loss of the primary would not be repaired automatically: {obstacle}.");
-        findings.add(Kind::FailoverNotReady, Warning, Subject::Set, message, "Resolve the findings of the other sites.");
+        findings.add(Kind::FailoverNotReady, Warning, Subject::Set, message, advice_for_failover(set));
     }
+}
+
+fn advice_for_failover(set: &Set) -> String {
+    let voters = set.sites.iter().map(|site| site.failover_voters.len()).max().unwrap_or(0);
+    if (1..VOTERS_MIN).contains(&voters) {
+        return format!("The set has {voters} voters, and needs {VOTERS_MIN}: add a site with `coffer site invite`, or a witness.");
+    }
+    for site in &set.sites {
+        let runs = |id: &str| set.site(id).is_some_and(|other| other.state != SiteState::Unreachable);
+        if let Some((other, _)) = site.failover_voters.iter().find(|(id, is_reached)| !**is_reached && runs(id)) {
+            return format!("{} can't reach {other}. {REPAIR_NETWORK}", site.id);
+        }
+    }
+    "Resolve the findings of the other sites, and start all witnesses.".to_owned()
+}
+
+fn count_nodes(site: &Site, state: NodeState) -> usize {
+    site.nodes.iter().filter(|node| node.state == state).count()
+}
+
+/// Reports whether the operator's client reaches the active node of a site that the observer doesn't.
+fn is_cut_off(site: &Site) -> bool {
+    site.state == SiteState::Unreachable && count_nodes(site, NodeState::Active) > 0
+}
+
+/// Returns the message and the advice for a site that the observer doesn't reach.
+fn describe_unreachable(set: &Set, site: &Site) -> (String, String) {
+    let id = &site.id;
+    if is_cut_off(site) {
+        return (format!("{id} runs, but {} can't reach it.", set.observer), REPAIR_NETWORK.to_owned());
+    }
+    let unsealed = count_nodes(site, NodeState::Standby);
+    if unsealed > 0 {
+        let message = format!("{id} has no quorum. Unsealed nodes: {unsealed} of {}.", site.nodes.len());
+        let advice = "Start and unseal the others, and check the network between them. If they are lost: docs/runbooks/quorum.md.";
+        return (message, advice.to_owned());
+    }
+    let message =
+        if count_nodes(site, NodeState::Sealed) > 0 { format!("{id} is sealed.") } else { format!("No active node of {id} responds.") };
+    let advice = format!(
+        "Start its nodes, and unseal them: `coffer operator unseal -all`. If they run, check the network. If it is lost: `coffer site \
+         replace {id}`."
+    );
+    (message, advice)
 }
 
 fn check_primary(set: &Set, primary: &Site, findings: &mut Findings) {
@@ -49,7 +97,9 @@ fn check_primary(set: &Set, primary: &Site, findings: &mut Findings) {
     }
     if primary.unfenced_primaries > 0 {
         let message = format!("A former primary has not acknowledged that {} has replaced it.", primary.id);
-        findings.add(Kind::UnfencedPrimary, Warning, subject, message, "Start that site, or remove it: `coffer site remove`.");
+        let former = primary.takeover.as_ref().and_then(|takeover| takeover.from.as_deref()).unwrap_or("SITE");
+        let advice = format!("Start that site. If it is lost: `coffer site replace {former}`.");
+        findings.add(Kind::UnfencedPrimary, Warning, subject, message, advice);
     }
 }
 
@@ -73,6 +123,7 @@ fn check_takeover(set: &Set, primary: &Site, takeover: &Takeover, findings: &mut
     };
     let message = format!("{} took over from {from} at {}{cause}. {loss}", primary.id, wall_time(takeover.at_ms));
     let (severity, advice) = match former {
+        Some(former) if is_cut_off(former) => (Critical, REPAIR_NETWORK.to_owned()),
         Some(_) if is_former_lost => (Critical, format!("Start and unseal {from}, or replace it: `coffer site replace {from}`.")),
         Some(_) => (Notice, format!("To switch back: `coffer replication switchover -to={from}`.")),
         None => (Notice, "Nothing needs to be done.".to_owned()),
@@ -84,10 +135,7 @@ fn check_link(set: &Set, site: &Site, findings: &mut Findings) {
     let (subject, id) = (Subject::Site(site), &site.id);
     match site.state {
         SiteState::Unreachable => {
-            let is_sealed = site.nodes.iter().any(|node| node.state == NodeState::Sealed);
-            let message = if is_sealed { format!("{id} is sealed.") } else { format!("No active node of {id} responds.") };
-            let advice =
-                format!("Start its nodes, and unseal them: `coffer operator unseal -all`. If it is lost: `coffer site replace {id}`.");
+            let (message, advice) = describe_unreachable(set, site);
             findings.add(Kind::SiteUnreachable, Critical, subject, message, advice);
         }
         SiteState::Fenced => {
@@ -97,7 +145,7 @@ fn check_link(set: &Set, site: &Site, findings: &mut Findings) {
                 Warning,
                 subject,
                 message,
-                "`coffer replication status` at that site shows the next step.",
+                format!("{} shows the next step.", command_at(site, "replication status", "")),
             );
         }
         // Without a primary, this is no finding of its own.
@@ -108,7 +156,7 @@ fn check_link(set: &Set, site: &Site, findings: &mut Findings) {
                 Warning,
                 subject,
                 message,
-                "`coffer replication status` at that site shows the error.",
+                format!("{} shows the error.", command_at(site, "replication status", "")),
             );
         }
         _ if site.nodes.is_empty() => {
@@ -141,7 +189,13 @@ fn check_link(set: &Set, site: &Site, findings: &mut Findings) {
     }
     if !site.compromised_sites.is_empty() {
         let message = format!("A compromised site has the root key: {}.", site.compromised_sites.join(", "));
-        findings.add(Kind::RootKeyExposed, Critical, subject, message, "Replace it: `coffer operator rekey -init -verify`.");
+        findings.add(
+            Kind::RootKeyExposed,
+            Critical,
+            subject,
+            message,
+            format!("Replace it: {}.", command_at(site, "operator rekey", "-init -verify")),
+        );
     }
     if site.diverged_writes > 0 {
         let message = format!("{id} has writes that the primary lacks: {}.", site.diverged_writes);
@@ -162,7 +216,7 @@ fn check_work(site: &Site, now_ms: u64, findings: &mut Findings) {
     let (subject, id) = (Subject::Site(site), &site.id);
     if site.work.failing_jobs > 0 {
         let message = format!("Jobs fail at {id}: {}.", site.work.failing_jobs);
-        findings.add(Kind::JobFailing, Warning, subject, message, "`coffer jobs` at that site shows their errors.");
+        findings.add(Kind::JobFailing, Warning, subject, message, format!("{} shows their errors.", command_at(site, "jobs", "")));
     }
     if !site.work.failing_rotations.is_empty() {
         let message = format!("{id} fails to rotate {}.", site.work.failing_rotations.join(", "));
@@ -186,7 +240,7 @@ fn check_work(site: &Site, now_ms: u64, findings: &mut Findings) {
     }
     if site.work.is_held {
         let message = format!("{id} rotates and revokes no credentials since a restore or a move.");
-        findings.add(Kind::RotationsHeld, Warning, subject, message, "`coffer status` at that site shows how to resume.");
+        findings.add(Kind::RotationsHeld, Warning, subject, message, format!("{} shows how to resume.", command_at(site, "status", "")));
     }
     if let Some((_, when)) = site.dr_token_expires_ms.and_then(|at| expiry(at, now_ms, DR_TOKEN_MARGIN_MS)) {
         let message = format!("The token that promotes the DR secondary of {id} {when}.");

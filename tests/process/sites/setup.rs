@@ -109,6 +109,26 @@ fn nodes_with_auto_unseal_may_all_start_at_once() {
 }
 
 #[test]
+fn commands_for_a_cluster_work_without_its_first_node_and_the_manual_replaces_that() {
+    let operator = Operator::with_first_node(4, "-include=seal.hcl");
+    operator.fails("coffer site invite -add eu $m1 $m2 >eu; join $m1 eu -include=seal.hcl; coffer health", "It has not joined");
+    operator.run("join $m2 eu -include=seal.hcl");
+    let voters = "coffer operator raft list-peers | grep -c true | sed 's/^/voters: /'";
+    operator.eventually(voters, "voters: 3");
+    operator.run("coffer operator raft list-peers | awk '/leader/ { print $1 }' >lost; ssh $m0 sudo systemctl stop coffer");
+    operator.eventually(
+        "coffer operator raft snapshot save backup.snap; coffer operator raft snapshot verify backup.snap && echo intact",
+        "intact",
+    );
+    operator.fails("coffer operator raft list-peers -address=$m0", "connection refused");
+
+    let examples =
+        [("https://10.0.1.2:8200", "$m1"), ("10.0.1.1", "$(cat lost)"), ("-join=-", "-include=seal.hcl -join=-"), ("10.0.1.4", "$m3")];
+    operator.run(&crate::support::manual::page_blocks("tasks/setup", &examples)[0]);
+    operator.eventually(voters, "voters: 3");
+}
+
+#[test]
 fn an_invalid_invitation_names_its_cause_and_changes_nothing() {
     let operator = Operator::with_first_node(4, "");
     operator.run("coffer site invite -ttl=1s old $m3 >old; coffer site invite us $m1 >replaced; coffer site invite us $m1 >us");
