@@ -327,6 +327,11 @@ pub struct Caller {
 }
 
 impl Caller {
+    /// Reports whether the request has a valid token. Only an endpoint without authentication can lack one.
+    pub fn has_token(&self) -> bool {
+        self.accessor.is_some() || !self.all_policies().is_empty()
+    }
+
     /// Returns the policies of the caller's entity and groups.
     pub fn identity_policies(&self) -> &[String] {
         self.entity.as_ref().map_or(&[], |entity| &entity.policies)

@@ -31,6 +31,7 @@ pub mod site_headers;
 pub mod sudo;
 pub mod text;
 mod time;
+pub mod undo;
 mod url_credentials;
 mod version;
 

@@ -15,12 +15,13 @@ const PROMISE: &str = "12: an undo takes back an accident, and keeps the work of
 impl Sites {
     pub async fn cause_and_undo_accidents(self: Arc<Self>) {
         let mut rng = Rng::new(self.script.seed).fork("accidents");
-        for number in 1.. {
+        for number in 1_u64.. {
             tokio::time::sleep(Duration::from_secs(rng.between(1, 6))).await;
             let Some(site) = self.pick_for_client(&mut rng) else { continue };
             let accident = rng.pick(&self.ledger().accidents).cloned();
             match accident.filter(|_| rng.chance(0.4)) {
-                // A fault may interrupt it at any page.
+                // A fault may interrupt either at any page.
+                Some((_, accessor)) if number.is_multiple_of(3) => self.start_undo_job(site, &accessor).await,
                 Some((_, accessor)) => drop(self.undo_accident(site, &accessor).await),
                 None => drop(self.cause_accident(site, number).await),
             }
@@ -48,9 +49,19 @@ impl Sites {
         Some(())
     }
 
-    async fn undo_accident(&self, site: usize, accessor: &str) -> Result<(), Value> {
+    async fn select_accident(&self, site: usize, accessor: &str) -> Value {
         let from = self.get(site, "sys/config/history").await.body["data"]["start_time"].take();
-        let mut body = json!({ "from": from, "accessor": accessor });
+        json!({ "from": from, "accessor": accessor })
+    }
+
+    async fn start_undo_job(&self, site: usize, accessor: &str) {
+        let mut body = self.select_accident(site, accessor).await;
+        body["job"] = true.into();
+        self.post(site, "sys/history/undo", body).await;
+    }
+
+    async fn undo_accident(&self, site: usize, accessor: &str) -> Result<(), Value> {
+        let mut body = self.select_accident(site, accessor).await;
         loop {
             let response = self.post(site, "sys/history/undo", body.clone()).await;
             match response.body["data"]["next"].as_str() {

@@ -33,7 +33,7 @@ pub const COMMANDS: &[Command] = &[Command {
     run: jobs,
 }];
 
-fn is_active(job: &Value) -> bool {
+pub(super) fn is_active(job: &Value) -> bool {
     matches!(text(job, "state"), "running" | "retrying")
 }
 
@@ -145,7 +145,7 @@ fn with_bar<T>(client: &Client, is_selected: impl Fn(&Value) -> bool + Sync, wor
     with_line(line, work)
 }
 
-fn bar(job: &Value) -> String {
+pub(super) fn bar(job: &Value) -> String {
     let [done, total] = ["done", "total"].map(|field| job[field].as_u64().unwrap_or(0));
     let filled = done.saturating_mul(BAR_WIDTH) / total.max(1);
     let cells: String = (0..BAR_WIDTH).map(|cell| if cell < filled { '#' } else { '-' }).collect();

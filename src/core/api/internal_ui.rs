@@ -69,7 +69,7 @@ impl SystemApi for InternalUiApi {
 impl InternalUiApi {
     fn list(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
         let router = self.mounts.router().map_err(|error| EngineError::Internal(error.to_string()))?;
-        let has_token = call.caller.accessor.is_some() || !call.caller.policies.is_empty();
+        let has_token = call.caller.has_token();
         let acl = self.policies.acl_for_caller(call.caller)?;
         let (mut secret, mut auth) = (Map::new(), Map::new());
         let namespace = &call.mount.namespace;

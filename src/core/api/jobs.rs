@@ -100,6 +100,9 @@ fn read(api: &JobsApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineEr
 
 fn retry(api: &JobsApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let job = api.find_incomplete(call, txn)?;
+    if job.spec.kind.is_undo() {
+        return Err(EngineError::invalid("an undo acts with the token of its caller, so it can't be retried: run the command undo again"));
+    }
     if let JobKind::DisableMount { mount_id } = &job.spec.kind {
         MountPath::parse(&*api.context.namespaces()?, &job.spec.path).check_still_unprotected(txn, mount_id)?;
     }

@@ -23,13 +23,14 @@ use crate::snapshots::{LoadedSnapshotsPart, SnapshotsPart};
 
 impl Services {
     /// Returns the services that run on the active node only, in the order in which they start.
-    pub(super) fn active_services(&self, pipeline: &Pipeline) -> Vec<Arc<dyn ActiveNodeService>> {
+    pub(super) fn active_services(&self, pipeline: &Arc<Pipeline>) -> Vec<Arc<dyn ActiveNodeService>> {
         let maintenance = Arc::new(Maintenance {
             ctx: self.context.clone(),
             jobs: self.jobs.clone(),
             mounts: self.mounts.clone(),
             leases: self.leases.clone(),
             reports: Arc::<Reporter>::downgrade(&pipeline.reporter),
+            undos: Arc::<Pipeline>::downgrade(pipeline),
         });
         vec![
             Arc::new(TimelineService::new(self.context.clone())),

@@ -67,6 +67,7 @@ impl Services {
             client_indexes: ClientIndexes::new(self.context.clone(), primary.clone()),
             reporter,
             stages: self.stages(&freshness),
+            jobs: self.jobs.clone(),
             freshness,
             in_flight: self.in_flight.clone(),
             standby_reads: self.options.standby_reads,

@@ -725,6 +725,18 @@ pub fn job(id: &str) -> RowKey {
 pub fn jobs() -> KeyPrefix {
     KeyPrefix::new(Scope::Local, "sys/job/")
 }
+/// The input of the job `id`, which is deleted when the job stops.
+pub fn job_input(id: &str) -> RowKey {
+    RowKey::local(format!("sys/job-input/{id}"))
+}
+/// One page of the result of the job `id`.
+pub fn job_result(id: &str, page: u64) -> RowKey {
+    RowKey::local(format!("{}{page}", job_results(id).path))
+}
+/// All pages of the result of the job `id`, which expire with it.
+pub fn job_results(id: &str) -> KeyPrefix {
+    KeyPrefix::new(Scope::Local, format!("sys/job-result/{id}/"))
+}
 /// Written with every change of a namespace's mount table in a scope, so that concurrent changes conflict and their checks of paths stay valid.
 pub fn mount_epoch(scope: Scope, namespace: &NamespaceId) -> RowKey {
     row_in(scope, namespace, &["mount-epoch"])

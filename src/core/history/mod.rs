@@ -32,7 +32,7 @@ pub(crate) use purge::purge;
 pub(crate) use reader::{HistoryReader, Retention};
 pub(crate) use retention::history_retention;
 pub(crate) use selection::{Position, Selection};
-pub(crate) use undo::{UndoCursor, UndoRun};
+pub(crate) use undo::{UndoCursor, UndoJob, UndoRun};
 
 use crate::base::{NodeContext, RowValue, WriteError, history_keys};
 use crate::mounts::MountTable;

@@ -36,6 +36,8 @@ pub enum JobKind {
     TidyMount { mount_id: String },
     /// Publishes the reports of a mount to the other clusters until it has no more.
     ReportMount { mount_id: String },
+    /// Plans and writes the pages of an undo, with the token of its request. Only that token reads the result.
+    Undo { request_id: String, token_hash: String },
 }
 
 impl JobKind {
@@ -58,12 +60,21 @@ impl JobKind {
             Self::RevokeEntities => "revoke-entities",
             Self::TidyMount { .. } => "tidy-mount",
             Self::ReportMount { .. } => "report-mount",
+            Self::Undo { .. } => "undo",
         }
     }
 
     /// Reports whether the job follows a committed change. It is then retried until it succeeds.
     pub fn is_cleanup(&self) -> bool {
-        !matches!(self, Self::RevokePrefix { .. } | Self::RevokeForce { .. } | Self::DisableMount { .. } | Self::MoveMount { .. })
+        !matches!(
+            self,
+            Self::RevokePrefix { .. } | Self::RevokeForce { .. } | Self::DisableMount { .. } | Self::MoveMount { .. } | Self::Undo { .. }
+        )
+    }
+
+    /// Reports whether the job sends requests in its caller's name. A rejection of one is final.
+    pub fn is_undo(&self) -> bool {
+        matches!(self, Self::Undo { .. })
     }
 }
 
@@ -164,7 +175,7 @@ pub struct Job {
     pub updated_ms: u64,
 }
 
-/// Progress of an attempt, in leases and rows.
+/// Progress of an attempt, in leases, rows or objects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
     /// Completed items.
@@ -192,13 +203,14 @@ impl ProgressCounter {
         metrics::counter!("coffer_job_items_total").increment(items as u64);
     }
 
+    /// Replaces both counts.
+    pub fn set(&self, done: usize, total: usize) {
+        self.done.store(done as u64, Ordering::Relaxed);
+        self.total.store(total as u64, Ordering::Relaxed);
+    }
+
     pub(super) fn get(&self) -> Progress {
         let done = self.done.load(Ordering::Relaxed);
         Progress { done, total: self.total.load(Ordering::Relaxed).max(done) }
-    }
-
-    pub(super) fn reset(&self) {
-        self.done.store(0, Ordering::Relaxed);
-        self.total.store(0, Ordering::Relaxed);
     }
 }

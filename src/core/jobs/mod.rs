@@ -1,7 +1,7 @@
 //! Jobs: long work that is stored as a local row, runs on the active node, and continues after a failover.
 //!
-//! Jobs run concurrently. An attempt starts from the beginning and skips completed items, so jobs store no position, and each step
-//! must be idempotent.
+//! Jobs run concurrently. An attempt starts from the beginning and skips completed items, or from a position in the job's input.
+//! Each step must be idempotent.
 //!
 //! Not here: the work itself (`maintenance`), the API (`api::jobs`).
 
@@ -23,7 +23,7 @@ use tokio::sync::Semaphore;
 
 pub use job::{Job, JobKind, JobSpec, JobState, Progress, ProgressCounter};
 pub use rows::{PagedScan, count_rows};
-pub use runner::{JobExecutor, JobRunner, ReportPublisher};
+pub use runner::{JobExecutor, JobRunner, ReportPublisher, UndoExecutor};
 
 use crate::base::{NodeContext, WriteError, keys};
 use coffer_barrier::{BarrierError, Txn};
@@ -70,14 +70,14 @@ impl JobStore {
         Ok(Some(job))
     }
 
-    /// Returns the jobs that callers have started, and that still run.
+    /// Returns the jobs that callers have started, until their results expire.
     ///
     /// # Errors
     /// If storage cannot be read.
     pub fn requested(&self, txn: &mut Txn) -> Result<Vec<Job>, BarrierError> {
         let mut jobs = Vec::new();
         for id in txn.children(&keys::jobs(), None, usize::MAX)? {
-            jobs.extend(self.get(txn, &id)?.filter(|job| job.state.is_active() && !job.spec.kind.is_cleanup()));
+            jobs.extend(self.get(txn, &id)?.filter(|job| !job.spec.kind.is_cleanup()));
         }
         Ok(jobs)
     }
@@ -132,8 +132,15 @@ impl JobStore {
 
     /// Stops `job`, which was read in `txn`. Its completed steps are not undone.
     pub fn cancel(&self, txn: &mut Txn, job: Job) {
-        let row = keys::job(&job.spec.kind.job_id());
-        txn.put_json(row, &Job { state: JobState::Cancelled, updated_ms: self.ctx.now().0, ..job });
+        self.update(txn, Job { state: JobState::Cancelled, ..job });
+    }
+
+    fn update(&self, txn: &mut Txn, job: Job) {
+        let id = job.spec.kind.job_id();
+        if job.spec.kind.is_undo() && !job.state.is_active() {
+            txn.delete(keys::job_input(&id));
+        }
+        txn.put_json(keys::job(&id), &Job { updated_ms: self.ctx.now().0, ..job });
     }
 
     /// Returns the ids of stored jobs that may have changed since the last call.

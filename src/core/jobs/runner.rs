@@ -15,7 +15,7 @@ use super::{Job, JobSpec, JobState, JobStore, ProgressCounter};
 use crate::base::{ActiveNodeService, BackgroundTask, DerivedState as _, StartError, WriteError, keys};
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
-use coffer_types::Scope;
+use coffer_types::{RowKey, Scope};
 
 /// Delay before the first retry. Doubles after each failure, up to [`RETRY_DELAY_MAX`].
 const RETRY_DELAY: Duration = Duration::from_secs(2);
@@ -50,6 +50,16 @@ pub trait ReportPublisher: Send + Sync {
     /// # Errors
     /// If reports are left.
     async fn publish_backlog(&self, mount_id: &str, progress: &ProgressCounter) -> Result<(), EngineError>;
+}
+
+/// Does the work of `undo` jobs, whose pages pass the pipeline.
+#[async_trait]
+pub trait UndoExecutor: Send + Sync {
+    /// Continues the job `id` at its stored position.
+    ///
+    /// # Errors
+    /// [`EngineError::Invalid`] if a page is rejected, and another one if it may be sent again.
+    async fn continue_undo(&self, id: &str, progress: &ProgressCounter) -> Result<(), EngineError>;
 }
 
 /// The service that runs jobs.
@@ -159,7 +169,7 @@ impl Worker {
         if !job.state.is_active() {
             return self.expire(id, job).await;
         }
-        handle.progress.reset();
+        handle.progress.set(0, 0);
         tokio::select! {
             biased;
             () = self.until(id, handle, |current| !current.state.is_active()) => Ok(()),
@@ -189,6 +199,12 @@ impl Worker {
     }
 
     async fn expire(&self, id: &str, job: &Job) -> Result<(), WriteError> {
+        let uncounted = ProgressCounter::default();
+        let delete = |txn: &mut Txn, row: &RowKey| {
+            txn.delete(row.clone());
+            Ok(())
+        };
+        self.jobs.change_rows(&keys::job_results(id), &uncounted, delete).await?;
         let deleted = self.jobs.ctx.write(|txn| {
             if self.jobs.get(txn, id)?.is_some_and(|current| is_same_run(&current, job)) {
                 txn.delete(keys::job(id));
@@ -223,7 +239,7 @@ impl Worker {
         if !handle.is_awaited() {
             self.executor.complete(&job.spec, txn)?;
         }
-        txn.put_json(keys::job(id), &Job { state: JobState::Succeeded, error: String::new(), updated_ms: self.jobs.ctx.now().0, ..job });
+        self.jobs.update(txn, Job { state: JobState::Succeeded, error: String::new(), ..job });
         Ok(())
     }
 
@@ -231,11 +247,11 @@ impl Worker {
         let Some(mut job) = self.jobs.get(txn, id)?.filter(|job| is_same_run(job, attempted)) else { return Ok(()) };
         job.failures += 1;
         // A request that has reported a failure must not take effect later.
-        let may_retry = !handle.is_awaited() && job.failures < ATTEMPTS_MAX;
+        let is_final = handle.is_awaited() || job.spec.kind.is_undo() && matches!(error, EngineError::Invalid(_));
+        let may_retry = !is_final && job.failures < ATTEMPTS_MAX;
         job.state = if may_retry || job.spec.kind.is_cleanup() { JobState::Retrying } else { JobState::Failed };
         job.error = error.to_string().chars().take(ERROR_CHARS_MAX).collect();
-        job.updated_ms = self.jobs.ctx.now().0;
-        txn.put_json(keys::job(id), &job);
+        self.jobs.update(txn, job);
         Ok(())
     }
 }

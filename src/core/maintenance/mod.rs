@@ -26,7 +26,7 @@ pub(crate) use discovery::CleanupDiscovery;
 use crate::access::lease::{LeaseManager, OnFailure};
 use crate::base::{NodeContext, WriteError, keys};
 use crate::history::{HistoryReader, Retention};
-use crate::jobs::{JobExecutor, JobKind, JobSpec, JobStore, ProgressCounter, ReportPublisher};
+use crate::jobs::{JobExecutor, JobKind, JobSpec, JobStore, ProgressCounter, ReportPublisher, UndoExecutor};
 use crate::mounts::{MountTable, tidy_mount};
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
@@ -43,6 +43,7 @@ pub(crate) struct Maintenance {
     pub mounts: Arc<MountTable>,
     pub leases: Arc<LeaseManager>,
     pub reports: Weak<dyn ReportPublisher>,
+    pub undos: Weak<dyn UndoExecutor>,
 }
 
 #[async_trait]
@@ -56,10 +57,8 @@ impl JobExecutor for Maintenance {
             JobKind::CleanUpIdentity { id } => self.clean_up_identity(id, progress).await,
             JobKind::RevokeEntities => self.leases.expire_earlier_epochs(&self.jobs, progress).await,
             JobKind::TidyMount { mount_id } => tidy_mount(&self.ctx, &self.mounts, &self.leases, mount_id, progress).await,
-            JobKind::ReportMount { mount_id } => {
-                let reports = self.reports.upgrade().ok_or_else(|| EngineError::Unavailable("the core has stopped".to_owned()))?;
-                reports.publish_backlog(mount_id, progress).await
-            }
+            JobKind::ReportMount { mount_id } => upgrade(&self.reports)?.publish_backlog(mount_id, progress).await,
+            JobKind::Undo { .. } => upgrade(&self.undos)?.continue_undo(&spec.kind.job_id(), progress).await,
             JobKind::CleanUpNamespace { id } => self.clean_up_namespace(id, &spec.path, progress).await,
         }
     }
@@ -72,6 +71,10 @@ impl JobExecutor for Maintenance {
             _ => Ok(()),
         }
     }
+}
+
+fn upgrade<T: ?Sized>(service: &Weak<T>) -> Result<Arc<T>, EngineError> {
+    service.upgrade().ok_or_else(|| EngineError::Unavailable("the core has stopped".to_owned()))
 }
 
 impl Maintenance {

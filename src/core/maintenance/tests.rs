@@ -20,6 +20,7 @@ async fn clean_up(world: &TokenFixture, kinds: &'static [&'static EngineKind]) {
         mounts,
         leases: world.leases.clone(),
         reports: Weak::<crate::pipeline::remote::Reporter>::new(),
+        undos: Weak::<crate::pipeline::Pipeline>::new(),
     });
     world.job_runner.stop().await;
     CleanupDiscovery::new(maintenance.clone()).start().await.unwrap();

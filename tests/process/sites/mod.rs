@@ -70,4 +70,5 @@ mod standby_reads;
 mod switchover;
 mod sync_replication;
 mod traffic;
+mod undo_job;
 mod watching;

@@ -14,8 +14,9 @@ use serde_json::{Map, Value};
 use super::policy::Factor;
 use crate::base::keys;
 use coffer_barrier::{BarrierError, Txn};
-use coffer_sdk::EngineError;
-use coffer_types::{NamespaceId, Timestamp, Ttl};
+use coffer_crypto::entropy::{Entropy, random_uuid};
+use coffer_sdk::{ClientConnection, EngineError, FieldData, Request};
+use coffer_types::{ApiPath, NamespaceId, RequestId, Secret, Timestamp, Ttl};
 pub(crate) use tally::{Tally, describe, is_member};
 
 /// Maximum number of pending requests of one client in a namespace: each stores a body.
@@ -64,8 +65,8 @@ pub(crate) struct Denial {
     pub(crate) reason: String,
 }
 
-/// The secret part of a deferred request, which approvals and listings don't read.
-#[derive(Serialize, Deserialize)]
+/// The secret part of a request that runs later, which approvals and listings don't read.
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Payload {
     /// Batch tokens have no row to refer to.
     pub(crate) token: String,
@@ -73,6 +74,32 @@ pub(crate) struct Payload {
     pub(crate) headers: BTreeMap<String, Vec<String>>,
     pub(crate) wrap_ttl: Option<Ttl>,
     pub(crate) data: Map<String, Value>,
+}
+
+impl Payload {
+    /// Returns `None` for a request without a token.
+    pub(crate) fn of(request: &Request) -> Option<Self> {
+        Some(Self {
+            token: request.token.as_ref()?.expose().clone(),
+            remote: request.connection.remote,
+            headers: request.headers.clone(),
+            wrap_ttl: request.wrap_ttl,
+            data: request.data.0.clone(),
+        })
+    }
+
+    /// Returns a write to the complete path `path`, with a new id.
+    pub(crate) fn into_request(self, path: &str, entropy: &dyn Entropy) -> Result<Request, EngineError> {
+        let path = ApiPath::parse(path).map_err(|error| EngineError::Internal(error.to_string()))?;
+        Ok(Request {
+            data: FieldData(self.data),
+            token: Some(Secret::new(self.token)),
+            wrap_ttl: self.wrap_ttl,
+            headers: self.headers,
+            connection: ClientConnection { remote: self.remote, ..ClientConnection::default() },
+            ..Request::internal(RequestId::new(random_uuid(entropy)), path)
+        })
+    }
 }
 
 impl DeferredRequest {

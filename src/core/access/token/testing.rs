@@ -108,6 +108,7 @@ impl TokenFixture {
             mounts: table,
             leases: leases.clone(),
             reports: std::sync::Weak::<crate::pipeline::remote::Reporter>::new(),
+            undos: std::sync::Weak::<crate::pipeline::Pipeline>::new(),
         };
         let job_runner = JobRunner::new(jobs.clone(), Arc::new(maintenance));
         job_runner.start().await.unwrap();

@@ -3,6 +3,7 @@
 //! The primary undoes and purges shared data. Each site does so for its local mounts and its own settings, at `sys/history/local`.
 
 mod config;
+mod undo_job;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,6 +49,8 @@ const UNDO: Fields = Fields::Typed(&[
         Field::new("include_undos", Flag, "Whether to take back the writes of earlier undos too.").with_default("false"),
         Field::new("include_credentials", List, "Paths whose former password, key, role ID or min_decryption_version returns too."),
         Field::new("mount_paths", Map, "New paths of disabled mounts, by their former ones."),
+        Field::new("job", Flag, "Whether a job plans and writes all pages, then those of local data. The response has its job_id.")
+            .with_default("false"),
     ],
 ]);
 
@@ -67,7 +70,7 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint::new("history", &[Read], "Lists who changed what and when, without values.", SyncHandler(list))
         .fields(LIST)
         .rejects_unknown_fields(),
-    Endpoint::new("history/undo", &[Update], "Undoes one page of the selected changes.", SyncHandler(undo))
+    Endpoint::new("history/undo", &[Update], "Undoes one page of the selected changes, or starts a job for all.", SyncHandler(undo))
         .spans_mounts()
         .fields(UNDO)
         .rejects_unknown_fields(),
@@ -81,6 +84,16 @@ static ENDPOINTS: &[Endpoint] = &[
     .fields(UNDO)
     .rejects_unknown_fields()
     .writes(WriteScope::Local),
+    Endpoint::new(
+        "history/undo/:id",
+        &[Read],
+        "Returns the state of an undo job and one page of its result, to the token that has started it.",
+        SyncHandler(undo_job::read),
+    )
+    .fields(Fields::Typed(&[undo_job::FIELDS]))
+    .rejects_unknown_fields()
+    .access(Access::Unauthenticated)
+    .id("history-read-undo-job"),
     Endpoint::new("history/purge", &[Update], "Removes one page of the former values at a path.", SyncHandler(purge))
         .spans_mounts()
         .fields(Fields::Typed(&[PAGE]))
@@ -156,7 +169,8 @@ impl HistoryApi {
     fn running_jobs(&self, call: &Call<'_>, catalog: &Catalog<'_>, txn: &Txn, selection: &Selection) -> Result<Vec<String>, EngineError> {
         let namespace = &call.mount.namespace;
         let mut descriptions = Vec::new();
-        for Job { spec, started_ms, .. } in self.jobs.requested(&mut txn.fork())? {
+        let jobs = self.jobs.requested(&mut txn.fork())?;
+        for Job { spec, started_ms, .. } in jobs.into_iter().filter(|job| job.state.is_active() && !job.spec.kind.is_undo()) {
             let is_selected = selection.matches(Stamp::at(Timestamp(started_ms)), &spec.author()) && selection.overlaps(&spec.path);
             if is_selected && catalog.reaches(&spec.path) {
                 let (kind, path, id) = (spec.kind.name(), namespace.relative(&spec.path), spec.kind.job_id());
@@ -241,6 +255,9 @@ fn undo(api: &HistoryApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, Engin
         include_credentials: call.data().texts("include_credentials")?.iter().flatten().map(|path| complete(call, path)).collect(),
         mount_paths: mount_paths(api, call)?,
     };
+    if call.data().flag("job")? == Some(true) {
+        return undo_job::start(api, call, txn, &selection);
+    }
     let mut catalog = api.catalog(call, txn)?;
     api.history.check_time(&catalog.reader, Scope::Shared, selection.from)?;
     let mut gaps = api.gaps(call, &mut catalog, scopes, &selection)?;
@@ -249,6 +266,7 @@ fn undo(api: &HistoryApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, Engin
     Ok(Reply::json(json!({
         "from": selection.from.rfc3339(),
         "to": selection.to.rfc3339(),
+        "dry_run": options.is_dry_run,
         "objects": page.objects,
         "unchanged": page.unchanged,
         "hidden": page.hidden,

@@ -72,6 +72,8 @@ const CORE_ROWS: &[(&str, RowKind<CoreObject>)] = &[
     ("activity/", Exempt(Derived)),
     ("history/", Exempt(Derived)),
     ("job/", Exempt(Derived)),
+    ("job-input/", Exempt(Derived)),
+    ("job-result/", Exempt(Derived)),
     ("managed-key-login/", Exempt(Derived)),
     ("mount-epoch", Exempt(Derived)),
     ("quota/epoch", Exempt(Derived)),

@@ -7,6 +7,7 @@ mod objects;
 mod properties;
 mod retention;
 mod settings;
+mod undo_job;
 
 use std::collections::BTreeMap;
 use std::ops::Deref;

@@ -1,11 +1,12 @@
 //! Undo: restores the objects of selected changes by new writes, one page for each request.
 //!
 //! Each object is restored in a fork of the request's transaction, which is merged only if the caller is allowed all of its effects. So a
-//! dry run takes the same steps. An undo is idempotent: after an interruption, it is repeated at any site.
+//! dry run takes the same steps. An undo is idempotent: its job continues after an interruption, and any site can repeat it.
 
 mod containers;
 mod cursor;
 mod handler;
+mod job;
 mod timeline;
 
 use std::collections::HashSet;
@@ -13,6 +14,7 @@ use std::collections::HashSet;
 use serde::Serialize;
 
 pub(crate) use cursor::UndoCursor;
+pub(crate) use job::UndoJob;
 
 use super::catalog::{Catalog, Handler, Object};
 use super::objects::{CoreObject, UndoOptions};

@@ -25,8 +25,8 @@ pub enum ApprovalSource<'a> {
     Deferral,
     /// The request is part of a recovery from a snapshot, which can't wait.
     Recovery,
-    /// A secondary has sent the request, with the approval that it has collected.
-    Secondary(Option<&'a Approval>),
+    /// A secondary or a job has sent the request, with the approval that it has collected.
+    Collected(Option<&'a Approval>),
     /// The request was deferred in this cluster.
     Resumed(&'a ResumedRequest),
 }
@@ -35,7 +35,7 @@ impl<'a> ApprovalSource<'a> {
     pub fn approval(self) -> Option<&'a Approval> {
         match self {
             Self::Deferral | Self::Recovery => None,
-            Self::Secondary(approval) => approval,
+            Self::Collected(approval) => approval,
             Self::Resumed(resumed) => Some(&resumed.deferred.approval),
         }
     }

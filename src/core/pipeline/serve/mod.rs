@@ -9,6 +9,7 @@ mod repetition;
 mod secondary;
 mod slow_requests;
 mod standby;
+mod undo_job;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -22,6 +23,7 @@ use super::remote::{ClientIndexes, Freshness, Reporter, Sites};
 use super::stages::{Stages, check_read_time};
 use crate::api::{InFlightApi, StandbyReads};
 use crate::base::{NodeContext, RequestError, Response, prove_sync};
+use crate::jobs::JobStore;
 use crate::mounts::MountConfig;
 use crate::node::lifecycle::Lifecycle;
 use crate::replication::SyncGate;
@@ -40,6 +42,7 @@ pub struct Pipeline {
     pub client_indexes: ClientIndexes,
     pub reporter: Arc<Reporter>,
     pub stages: Stages,
+    pub jobs: Arc<JobStore>,
     pub in_flight: InFlightApi,
     pub standby_reads: StandbyReads,
     /// Duration of requests from clients of this cluster, in milliseconds, failed ones included.
@@ -49,8 +52,8 @@ pub struct Pipeline {
 }
 
 prove_sync!(
-    Pipeline: context, lifecycle, gate, auditor, preparer, admission, sites, freshness, client_indexes, reporter, stages, in_flight,
-    standby_reads, durations, slow_log_interval
+    Pipeline: context, lifecycle, gate, auditor, preparer, admission, sites, freshness, client_indexes, reporter, stages, jobs,
+    in_flight, standby_reads, durations, slow_log_interval
 );
 
 impl Pipeline {

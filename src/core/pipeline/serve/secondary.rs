@@ -128,7 +128,7 @@ impl Pipeline {
             request: &request,
             origin,
             now: self.context.now(),
-            approvals: ApprovalSource::Secondary(call.approval.as_ref()),
+            approvals: ApprovalSource::Collected(call.approval.as_ref()),
         };
         let response = slot.run(Box::pin(self.serve_audited(ctx))).await?;
         Ok(self.forwarded_response(response))

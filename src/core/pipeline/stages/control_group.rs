@@ -17,11 +17,10 @@ use crate::pipeline::prepare::{
     TargetHandler,
 };
 use coffer_barrier::Txn;
-use coffer_crypto::entropy::random_uuid;
 use coffer_sdk::Operation::{Delete, List, Patch, Read, Update};
-use coffer_sdk::{Caller, ClientConnection, EngineError, FieldData, Operation, Request, WrapInfo};
+use coffer_sdk::{Caller, EngineError, Operation, Request, WrapInfo};
+use coffer_types::Namespace;
 use coffer_types::control_group::{NEEDS_APPROVAL, NO_DEFER_HEADER, REASON_HEADER};
-use coffer_types::{ApiPath, Namespace, RequestId, Secret};
 
 pub const CONTROL_GROUP_REQUESTS: &str = "coffer_control_group_requests_total";
 
@@ -127,23 +126,9 @@ impl Stages {
 
     fn stored_request(&self, txn: &mut Txn, accessor: &str, deferred: &DeferredRequest) -> Result<Request, EngineError> {
         let payload: Payload = txn.get_json(&keys::deferred_payload(accessor))?.ok_or_else(|| EngineError::invalid(NOT_VALID))?;
-        Ok(Request {
-            id: RequestId::new(random_uuid(self.context.entropy.as_ref())),
-            operation: [Read, List, Patch, Delete]
-                .into_iter()
-                .find(|operation| operation.name() == deferred.approval.operation)
-                .unwrap_or(Update),
-            namespace: String::new(),
-            path: ApiPath::parse(&deferred.path).map_err(|error| EngineError::Internal(error.to_string()))?,
-            headers_only: false,
-            data: FieldData(payload.data),
-            token: Some(Secret::new(payload.token)),
-            wrap_ttl: payload.wrap_ttl,
-            headers: payload.headers,
-            connection: ClientConnection { remote: payload.remote, ..ClientConnection::default() },
-            upload: None,
-            snapshot: None,
-        })
+        let operation = [Read, List, Patch, Delete].into_iter().find(|operation| operation.name() == deferred.approval.operation);
+        let request = payload.into_request(&deferred.path, self.context.entropy.as_ref())?;
+        Ok(Request { operation: operation.unwrap_or(Update), ..request })
     }
 
     fn store_deferred(
@@ -181,13 +166,7 @@ impl Stages {
             home_mount: None,
         };
         let wrap = self.wrapping.store(txn, wrapped, now)?;
-        let payload = Payload {
-            token: secret.expose().clone(),
-            remote: request.connection.remote,
-            headers: request.headers.clone(),
-            wrap_ttl: request.wrap_ttl,
-            data: request.data.0.clone(),
-        };
+        let payload = Payload::of(request).ok_or(EngineError::Denied)?;
         deferred.expires_ms = now.0.saturating_add(ttl.0.saturating_mul(1000));
         deferred.create(txn, &wrap.accessor, &payload, now)?;
         Ok(wrap)

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
+use super::undo_job::is_undo;
 use crate::api::{Event, EventsApi};
 use crate::base::{NodeContext, Response};
 use crate::mounts::{MountBackend, MountTable, MountedEngine};
@@ -35,10 +36,6 @@ fn event_of(request: &AuthorizedRequest<'_>, response: &Response, change: Option
     }
     let version = response.data.as_ref().and_then(|data| data.get("version")).and_then(Value::as_u64);
     event(&request.target.mounted, request.target.path, request.operation, version)
-}
-
-fn is_undo(request: &AuthorizedRequest<'_>) -> bool {
-    matches!(request.target.route.pattern, "history/undo" | "history/local/undo")
 }
 
 fn verdict_event(request: &AuthorizedRequest<'_>, response: &Response) -> Option<Event> {

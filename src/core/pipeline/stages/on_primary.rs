@@ -5,6 +5,7 @@ use std::error::Error;
 use super::Stages;
 use super::complete::Completion;
 use super::retries::Attempt;
+use super::undo_job::starts_undo_job;
 use super::wrap::WrapRequest;
 use crate::base::{RequestError, Response};
 use crate::pipeline::prepare::{AuthorizedRequest, RequestOrigin, requested_durability};
@@ -31,6 +32,7 @@ impl Stages {
         self.context.store.role().is_secondary()
             && request.target.mounted.mount.scope == Scope::Shared
             && request.target.route.writes == WriteScope::Shared
+            && !starts_undo_job(request)
     }
 
     /// Forwards a shared write to the primary, and waits for a limited time until the write is replicated.

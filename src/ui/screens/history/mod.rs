@@ -18,7 +18,7 @@ use crate::parts::{self, StatusStyle};
 pub const ADDRESS: &str = "/ui/history/";
 pub const HISTORY: &str = "sys/history";
 const CONFIG: &str = "sys/config/history";
-const UNDO: &str = "sys/history/undo";
+const UNDO: &str = coffer_types::undo::SHARED_PATH;
 /// Most API calls for one page.
 const CALLS_MAX: usize = 200;
 

@@ -23,7 +23,7 @@ pub(super) async fn show(ctx: &PageContext<'_>) -> Screen {
     let mut report = Report::default();
     let mut result = run(ctx, UNDO, &selection, is_preview, &mut report).await;
     if result.is_ok() {
-        result = run(ctx, "sys/history/local/undo", &selection, is_preview, &mut report).await;
+        result = run(ctx, coffer_types::undo::LOCAL_PATH, &selection, is_preview, &mut report).await;
     }
     let has_work = report.objects.iter().any(|object| matches!(text(object, "action"), "restored" | "deleted"));
     let body = html! {

@@ -1,14 +1,13 @@
-//! `undo`: takes back selected changes, page by page.
+//! `undo`: takes back selected changes, and prints the result for each object.
+
+mod pages;
 
 use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 
-use super::{ACCESSOR, ENTITY, FROM, PATH, SCOPES, TO, for_each_page, path_of, selection};
+use super::{ACCESSOR, ENTITY, FROM, PATH, TO, path_of, selection};
 use crate::args::Flag;
-use crate::call::ApiCall;
-use crate::call_error::CallError;
-use crate::client::Client;
 use crate::command::{Command, OutputKind};
 use crate::failure::{Failure, Outcome};
 use crate::fields::{items, number, text, texts};
@@ -25,6 +24,7 @@ pub const COMMANDS: &[Command] = &[Command {
         "undo -from=14:07 -to=14:09 -accessor=ID -dry-run",
         "undo -from=-10m -path=secret/app",
         "undo -from=14:07 -mount-paths=pki=pki-restored",
+        "undo -job=5c1d7f0a93be44e1a2c8",
     ],
     flags: &[
         FROM,
@@ -38,6 +38,7 @@ pub const COMMANDS: &[Command] = &[Command {
         Flag::list("include-credentials", "Path whose former password, key, role ID or min_decryption_version returns too. Repeatable."),
         Flag::pairs("mount-paths", "FORMER=NEW: restore a disabled mount at another path. Repeatable."),
         Flag::switch("local", "Undo only the changes in this site's local mounts, autopilot and snapshot schedules."),
+        Flag::text("job", "Id of an undo that your token has started: wait for it, and print its result."),
     ],
     prints: OutputKind::Format,
     run: undo,
@@ -45,20 +46,23 @@ pub const COMMANDS: &[Command] = &[Command {
 
 #[derive(Default)]
 struct Report {
-    pages: usize,
     objects: Vec<Value>,
+    /// A job repeats its pages after a failover.
+    lines: BTreeSet<String>,
     unchanged: u64,
     hidden: u64,
     gaps: BTreeSet<String>,
 }
 
 impl Report {
-    fn add(&mut self, page: &Value) {
-        self.pages += 1;
-        self.objects.extend_from_slice(items(page, "objects"));
+    /// Returns the lines that are new.
+    fn add(&mut self, page: &Value) -> Vec<String> {
+        let objects: Vec<&Value> = items(page, "objects").iter().filter(|object| self.lines.insert(line(object))).collect();
+        self.objects.extend(objects.iter().copied().cloned());
         self.unchanged += number(page, "unchanged");
         self.hidden += number(page, "hidden");
         self.gaps.extend(texts(page, "gaps").map(str::to_owned));
+        objects.into_iter().map(line).collect()
     }
 
     fn count(&self, action: &str) -> usize {
@@ -90,12 +94,10 @@ fn line(object: &Value) -> String {
     format!("{:<10}{}{}{notes}", text(object, "action"), path_of(object), if notes.is_empty() { "" } else { ": " })
 }
 
-fn undo(run: &mut Invocation) -> Outcome {
-    run.expect_args(0, 0)?;
+fn request_fields(run: &Invocation) -> Result<Map<String, Value>, Failure> {
     if !run.parsed.has("from") {
         return Err(Failure::local("-from is required: find the first change with the command history"));
     }
-    let client = run.client()?;
     let mut fields = selection(run)?;
     let mount_paths: Map<_, _> = run.parsed.pairs("mount-paths").into_iter().map(|(former, new)| (former.to_owned(), new.into())).collect();
     fields.extend(coffer_types::object(json!({
@@ -106,13 +108,23 @@ fn undo(run: &mut Invocation) -> Outcome {
     })));
     // Release 0.2.0 rejects this field.
     fields.extend(run.is("include-undos").then(|| ("include_undos".to_owned(), true.into())));
-    check_named_paths(run, &client, fields.clone())?;
+    Ok(fields)
+}
+
+fn undo(run: &mut Invocation) -> Outcome {
+    run.expect_args(0, 0)?;
+    let client = run.client()?;
     let mut report = Report::default();
-    let undone = undo_pages(&client, run.is("local"), &mut fields, |page| {
-        items(page, "objects").iter().for_each(|object| run.print_message(&line(object)));
-        report.add(page);
-    });
-    undone.map_err(|error| error.during(&describe_interruption(&report, &fields)))?;
+    let mut visit = |page: &Value| report.add(page).iter().for_each(|line| run.print_message(line));
+    let is_dry_run = if let Some(id) = run.text("job") {
+        if let Some(other) = COMMANDS[0].flags.iter().find(|flag| flag.name != "job" && run.parsed.has(flag.name)) {
+            return Err(Failure::local(format!("-job cannot be combined with -{}: the job has its own options", other.name)));
+        }
+        pages::follow_job(&client, id, &mut visit)?
+    } else {
+        pages::undo(&client, request_fields(run)?, run.is("local"), &mut visit)?;
+        run.is("dry-run")
+    };
     report.gaps.iter().for_each(|gap| run.warn(gap));
     let remaining = report.remaining_paths();
     let is_complete = remaining.is_empty() && report.hidden == 0 && report.gaps.is_empty();
@@ -122,49 +134,11 @@ fn undo(run: &mut Invocation) -> Outcome {
             &json!({ "complete": is_complete, "objects": objects, "unchanged": unchanged, "hidden": hidden, "gaps": gaps }),
         );
     }
-    run.print_message(&format!("{}: {}.", if run.is("dry-run") { "Dry run" } else { "Done" }, report.summary()));
+    run.print_message(&format!("{}: {}.", if is_dry_run { "Dry run" } else { "Done" }, report.summary()));
     if !remaining.is_empty() {
         let (named, others) = remaining.split_at(remaining.len().min(NAMED_MAX));
         let more = if others.is_empty() { String::new() } else { format!(", and {} more", others.len()) };
         run.warn(&format!("Not undone completely, for the reasons above: {}{more}.", named.join(", ")));
     }
     Ok(if is_complete { 0 } else { 2 })
-}
-
-fn undo_pages(client: &Client, is_local: bool, fields: &mut Map<String, Value>, mut visit: impl FnMut(&Value)) -> Result<(), CallError> {
-    for scope in &SCOPES[usize::from(is_local)..] {
-        let call = |fields: &Map<String, Value>| ApiCall::put(format!("{scope}/undo"), fields.clone().into());
-        for_each_page(client, fields, call, &mut visit)?;
-    }
-    Ok(())
-}
-
-/// Refuses paths that match nothing. That takes a dry run, because each request sees only one page.
-fn check_named_paths(run: &Invocation, client: &Client, mut fields: Map<String, Value>) -> Result<(), Failure> {
-    let mut credentials = run.parsed.list("include-credentials").to_vec();
-    let mut mounts: Vec<&str> = run.parsed.pairs("mount-paths").into_iter().map(|(former, _)| former).collect();
-    if credentials.is_empty() && mounts.is_empty() {
-        return Ok(());
-    }
-    fields.insert("dry_run".to_owned(), true.into());
-    let previewed = undo_pages(client, run.is("local"), &mut fields, |page| {
-        let is_matched = |field: &str, path: &str| texts(page, field).any(|matched| matched == path.trim_matches('/'));
-        credentials.retain(|path| !is_matched("matched_credentials", path));
-        mounts.retain(|path| !is_matched("matched_mounts", path));
-    });
-    previewed.map_err(|error| error.during("Error undoing"))?;
-    let cause = match (credentials.first(), mounts.first()) {
-        (Some(path), _) => format!("-include-credentials names {path}, which has no selected change"),
-        (None, Some(path)) => format!("-mount-paths names {path}, which no selected change has left disabled"),
-        (None, None) => return Ok(()),
-    };
-    Err(Failure::remote(format!("Nothing was changed: {cause}. Correct that flag, or omit it.")))
-}
-
-fn describe_interruption(report: &Report, fields: &Map<String, Value>) -> String {
-    if report.pages == 0 {
-        return "Error undoing".to_owned();
-    }
-    let times = format!("-from={} -to={}", text(fields, "from"), text(fields, "to"));
-    format!("The undo was interrupted. Repeat it with {times} to continue, or add -dry-run to list what is left. The cause")
 }

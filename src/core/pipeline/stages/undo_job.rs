@@ -1,0 +1,25 @@
+//! The request that starts an undo as a job. It runs in the caller's cluster, so that the job outlives a primary.
+
+use crate::history::UndoJob;
+use crate::pipeline::prepare::{AuthorizedRequest, TargetHandler};
+use coffer_barrier::Txn;
+use coffer_sdk::EngineError;
+
+pub(super) fn is_undo(request: &AuthorizedRequest<'_>) -> bool {
+    matches!(request.target.handler, TargetHandler::System(_))
+        && matches!(request.target.route.pattern, "history/undo" | "history/local/undo")
+}
+
+pub(super) fn starts_undo_job(request: &AuthorizedRequest<'_>) -> bool {
+    is_undo(request) && matches!(request.ctx.request.data.flag("job"), Ok(Some(true)))
+}
+
+/// Passes the approval of `request` on to the job that its handler has written to `txn`.
+pub(super) fn pass_on_approval(request: &AuthorizedRequest<'_>, txn: &mut Txn) -> Result<(), EngineError> {
+    let Some(approval) = request.ctx.approvals.approval().filter(|_| starts_undo_job(request)) else { return Ok(()) };
+    let id = UndoJob::kind(request.ctx.request).job_id();
+    if let Some(job) = UndoJob::read(txn, &id)? {
+        UndoJob { approval: Some(approval.clone()), ..job }.write(txn, &id);
+    }
+    Ok(())
+}
