@@ -41,6 +41,14 @@ impl<'i> Item<'i> {
         base64::decode(&text).map(|bytes| Some(Secret::new(bytes))).map_err(|error| EngineError::invalid(error.to_string()))
     }
 
+    /// `key_version` of the item, else that of the request: signatures and HMACs of a batch share a version.
+    pub(super) fn key_version_in(self, request: &FieldData) -> Result<i64, EngineError> {
+        match self.key_version()? {
+            0 => Item::all(request).key_version(),
+            version => Ok(version),
+        }
+    }
+
     /// `key_version`; zero if it is left out.
     pub(super) fn key_version(self) -> Result<i64, EngineError> {
         let failure = || EngineError::invalid("'key_version' must be a number");

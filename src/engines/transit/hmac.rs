@@ -66,9 +66,12 @@ fn version_to_use(ring: &TransitKey, requested: i64) -> Result<u32, EngineError>
 pub(super) async fn make(engine: &Transit, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let key = open(engine, call, storage)?;
     let (hash, batch) = (hash(call)?, Batch::of(call.data())?);
+    if !batch.is_single {
+        version_to_use(&key.ring, Item::all(call.data()).key_version()?)?;
+    }
     let job = |item: &Item<'_>| -> Result<Job, EngineError> {
         let input = input_of(*item, false, MISSING)?;
-        let number = version_to_use(&key.ring, item.key_version()?)?;
+        let number = version_to_use(&key.ring, item.key_version_in(call.data())?)?;
         Ok(Job { version: (number, key.version(storage, number)?), hash, input, given: Secret::default() })
     };
     let jobs = batch.items.iter().map(job).collect();

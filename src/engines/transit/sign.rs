@@ -218,7 +218,7 @@ pub(super) async fn sign(engine: &Transit, call: &Call<'_>, storage: &mut Storag
     let job = |item: &Item<'_>| -> Result<Job, EngineError> {
         let input = input_of(*item, batch.is_single, "missing input")?;
         let failure = |why| EngineError::invalid_as_failure(format!("requested version for signing is {why}"));
-        let number = key.ring.version_to_use(item.key_version()?).map_err(failure)?;
+        let number = key.ring.version_to_use(item.key_version_in(call.data())?).map_err(failure)?;
         let context = context_of(*item, &key.ring)?;
         let version = (number, key.version(storage, number)?);
         let scheme = scheme.for_version(&version.1);
