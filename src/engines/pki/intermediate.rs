@@ -11,13 +11,14 @@ use super::format::Format;
 use super::issuer_cache::LoadedIssuer;
 use super::names::requested_names;
 use super::validity::{LeafNotAfter, Validity, ValidityLimits};
+use super::x509::alt_names::{AltNames, Utf8OtherName};
 use super::x509::certificate::{ParsedCertificate, Template};
 use super::x509::extensions::{self, extension};
 use super::x509::key_type::KeyType;
 use super::x509::request::{self, SigningRequest};
 use super::x509::{pem, serial};
 use super::{Pki, certs, portable, urls};
-use coffer_sdk::{Call, EngineError, Reply, Storage};
+use coffer_sdk::{Call, EngineError, FieldData, Reply, Storage};
 
 /// `POST intermediate/generate/:exported`, `intermediate/cross-sign` and `issuers/generate/intermediate/:exported`: a certificate signing
 /// request for another authority.
@@ -71,6 +72,17 @@ fn constraint_below(signer: &LoadedIssuer, requested: Option<u8>) -> Result<Opti
     }
 }
 
+/// Returns the alternative names of `request`, whose other names are replaced by `other_sans`. `None` without that field.
+fn with_other_sans(data: &FieldData, request: &SigningRequest) -> Result<Option<Extension>, EngineError> {
+    let texts = data.texts("other_sans")?.unwrap_or_default();
+    if texts.is_empty() {
+        return Ok(None);
+    }
+    let others = texts.iter().map(|text| Utf8OtherName::parse(text)).collect::<Result<Vec<_>, _>>().map_err(EngineError::Invalid)?;
+    let names = AltNames { others, ..AltNames::of(&request.extensions) };
+    Ok(Some(extension(false, &names.encoded()?)?))
+}
+
 /// `POST root/sign-intermediate` and `issuer/:ref/sign-intermediate`.
 pub(super) async fn sign_intermediate(engine: &Pki, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let (data, format) = (call.data(), Format::of(call.data())?);
@@ -93,6 +105,7 @@ pub(super) async fn sign_intermediate(engine: &Pki, call: &Call<'_>, storage: &m
     let urls = urls_of(storage, &signer)?;
     let mut extensions = authority_extensions(data, &request.key, Some(&signer.key_identifier), constraint, &urls)?;
     if uses_request {
+        extensions.extend(with_other_sans(data, &request)?);
         add_others(&mut extensions, &request.extensions);
     } else {
         extensions.extend(alt_names(&names)?);
