@@ -69,6 +69,13 @@ pub(super) async fn key_of(call: &Call<'_>, storage: &mut Storage<'_>) -> Result
     }
 }
 
+/// Returns a warning if the request describes a new key, although the authority gets an existing one.
+pub(super) fn existing_key_warning(call: &Call<'_>) -> Option<String> {
+    let is_existing = matches!(call.captures.get("exported"), "existing" | "");
+    let describes_key = ["key_type", "key_bits"].into_iter().any(|field| call.data().get(field).is_some());
+    (is_existing && describes_key).then(|| "key_type and key_bits are ignored, because key_ref selects an existing key.".to_owned())
+}
+
 /// Returns a role that allows all names, with the subject attributes of `data`.
 pub(super) fn free_role(data: &FieldData) -> Result<Role, EngineError> {
     with_fields(&Role::verbatim(), fields::OF_SUBJECT, data)
@@ -172,7 +179,7 @@ pub(super) async fn generate_root(call: &Call<'_>, storage: &mut Storage<'_>) ->
         fields.extend(private);
     }
     let mut reply = Reply::json(reply);
-    reply.warnings.extend(names.warnings.into_iter().chain(warning));
+    reply.warnings.extend(names.warnings.into_iter().chain(warning).chain(existing_key_warning(call)));
     if constraint == Some(0) {
         reply = reply.warn(
             "Max path length of the generated certificate is zero. This certificate cannot be used to issue intermediate CA certificates.",

@@ -5,7 +5,7 @@ use x509_cert::der::oid::AssociatedOid;
 use x509_cert::ext::Extension;
 use x509_cert::ext::pkix::{AuthorityKeyIdentifier, BasicConstraints};
 
-use super::authority::{NO_URLS, authority_extensions, free_role, key_of, path_length, requested_usage};
+use super::authority::{NO_URLS, authority_extensions, existing_key_warning, free_role, key_of, path_length, requested_usage};
 use super::content::{add_others, alt_names, places, urls_of};
 use super::format::Format;
 use super::issuer_cache::LoadedIssuer;
@@ -42,7 +42,8 @@ pub(super) async fn generate_intermediate(call: &Call<'_>, storage: &mut Storage
     fields.insert("csr".to_owned(), bundle.map_or_else(|| text.clone(), |key| format!("{key}\n{text}")).into());
     fields.insert("key_id".to_owned(), key_id.into());
     fields.extend(private);
-    let reply = Reply::data(fields);
+    let mut reply = Reply::data(fields);
+    reply.warnings.extend(existing_key_warning(call));
     let and = "Since this certificate is an intermediate, it might be useful to regenerate this certificate after fixing this problem for the root \
                mount.";
     Ok(if urls::load(storage)?.is_empty() { reply.warn(format!("{NO_URLS} {and}")) } else { reply })

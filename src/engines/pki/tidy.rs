@@ -152,11 +152,11 @@ const ENABLE: &str =
 
 /// `POST tidy`.
 pub(super) fn start(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
+    let wanted = wanted(&TidyOptions::default(), call)?;
     let status: Status = storage.get_json(STATUS)?.unwrap_or_default();
     if status.state == State::Running {
         return Ok(Reply::empty().warn("Tidy operation already in progress."));
     }
-    let wanted = wanted(&TidyOptions::default(), call)?;
     let accepted = Reply::from(Body::Accepted);
     if !wanted.is_something() {
         return Ok(accepted.warn(format!("Manual tidy requested but {NOTHING} set. {ENABLE}")));
