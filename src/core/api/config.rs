@@ -206,7 +206,14 @@ fn configure_cors(call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> 
 const UI_HEADERS: &str = "ui-headers/";
 
 fn ui_headers(_: &ConfigApi, _: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-    Ok(Reply::keys(txn.children(&keys::configs(UI_HEADERS), None, usize::MAX)?))
+    let names = txn.children(&keys::configs(UI_HEADERS), None, usize::MAX)?;
+    Ok(Reply::keys(names.iter().map(|name| canonical_header(name)).collect()))
+}
+
+/// Returns the name of a header as Vault lists it: `X-Frame-Options` for `x-frame-options`.
+fn canonical_header(name: &str) -> String {
+    let previous = std::iter::once('-').chain(name.chars());
+    name.chars().zip(previous).map(|(letter, previous)| if previous == '-' { letter.to_ascii_uppercase() } else { letter }).collect()
 }
 
 fn ui_header(call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {

@@ -160,7 +160,7 @@ pub(super) async fn configure(call: &Call<'_>, storage: &mut Storage<'_>) -> Res
     let public = if is_line { public } else { written(key.public()?)? };
     storage.put_json(ROW, &Stored { private: key.to_pkcs8()?, public: public.clone(), managed: None });
     storage.mark_critical();
-    Ok(if is_made { Reply::json(json!({ "public_key": public })) } else { Reply::empty() })
+    Ok(Reply::json(json!({ "public_key": public })))
 }
 
 /// Generates a key, on the CPU pool if that is slow.
