@@ -43,10 +43,9 @@ impl Role {
             return Err(format!("invalid creation_ldif: {:?} {text}", record.dn));
         }
         // Rendered when the lease is revoked, when the password is no longer stored.
-        for (field, text) in [("deletion_ldif", &self.deletion_ldif), ("rollback_ldif", &self.rollback_ldif)] {
-            if field == "deletion_ldif" || !text.is_empty() {
-                ldif::read(text, &TemplateValues::example(None)).map_err(|error| format!("invalid {field}: {error}"))?;
-            }
+        ldif::read(&self.deletion_ldif, &TemplateValues::example(None)).map_err(|error| format!("invalid deletion_ldif: {error}"))?;
+        if !self.rollback_ldif.is_empty() {
+            ldif::read(&self.rollback_ldif, &example).map_err(|error| format!("invalid rollback_ldif: {error}"))?;
         }
         Ok(())
     }
