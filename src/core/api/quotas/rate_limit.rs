@@ -60,7 +60,9 @@ pub(super) async fn write(api: &QuotasApi, call: &Call<'_>, txn: &mut Txn) -> Re
         return Err(EngineError::invalid("'block' is invalid"));
     }
     let (target, group_by) = (target::read(api, data)?, group_by(data)?);
-    let secondary_rate = rate(data, "secondary_rate")?;
+    // Clients send zero for a rate that is not set.
+    let is_unset = data.get("secondary_rate").is_some_and(|value| value.as_u64() == Some(0) || value.as_str() == Some("0"));
+    let secondary_rate = if is_unset { None } else { rate(data, "secondary_rate")? };
     if secondary_rate.is_some() && !group_by.by_entity() {
         return Err(EngineError::invalid("'secondary_rate' needs 'group_by' to be entity_then_ip or entity_then_none"));
     }
