@@ -79,7 +79,8 @@ pub(in crate::jwt) async fn auth_url(engine: &Jwt, call: &Call<'_>, storage: &mu
 }
 
 fn scopes(role: &Role) -> String {
-    ["openid"].into_iter().chain(role.oidc_scopes.iter().flatten().map(String::as_str)).collect::<Vec<_>>().join(" ")
+    let others = role.oidc_scopes.iter().flatten().map(String::as_str).filter(|scope| *scope != "openid");
+    ["openid"].into_iter().chain(others).collect::<Vec<_>>().join(" ")
 }
 
 /// Builds the authorization request. `namespace` tells the web interface where the login continues. If the provider's metadata has no endpoint, returns only the query, as Vault does.
