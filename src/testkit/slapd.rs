@@ -31,6 +31,12 @@ objectClass: simpleSecurityObject
 cn: reader
 userPassword: of-the-reader
 
+dn: cn=rotated,dc=example,dc=org
+objectClass: organizationalRole
+objectClass: simpleSecurityObject
+cn: rotated
+userPassword: aaaaaaaaaaaa
+
 dn: uid=Alice,ou=people,dc=example,dc=org
 objectClass: inetOrgPerson
 uid: Alice
@@ -124,6 +130,7 @@ impl Slapd {
              TLSCertificateFile {at}/shown.pem\nTLSCertificateKeyFile {at}/shown.key\n\
              TLSCACertificateFile {at}/client.pem\nTLSVerifyClient demand\n\
              database mdb\nmaxsize 16777216\nsuffix dc=example,dc=org\ndirectory {at}/data\n\
+             access to dn.exact=cn=rotated,dc=example,dc=org attrs=userPassword by self =w by anonymous auth by * none\n\
              access to attrs=userPassword by dn.exact=cn=reader,dc=example,dc=org =w by anonymous auth by * none\naccess to * by * read\n"
         );
         write("slapd.conf", &config);

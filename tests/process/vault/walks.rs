@@ -9,6 +9,7 @@ mod documents;
 mod facts;
 mod grammar;
 mod intended;
+mod provider;
 mod services;
 mod shrink;
 mod timeline;
@@ -109,15 +110,19 @@ mod beside_vault {
         jwt,
         kv,
         mounts,
+        oidc,
         oidc_provider,
         pki,
         pki_fields,
         pki_imports,
         pki_issuers,
+        pki_keys,
+        pki_upkeep,
         policies,
         settings,
         ssh,
         ssh_templates,
+        system,
         tokens,
         totp,
         transit,
@@ -143,11 +148,11 @@ mod beside_vault {
     }
 
     mod openssl {
-        walks!(cert);
+        walks!(cert, cert_revocation);
     }
 
     mod postgres {
-        walks!(database);
+        walks!(database, database_rotation);
     }
 
     mod rabbitmq {
@@ -155,7 +160,7 @@ mod beside_vault {
     }
 
     mod slapd {
-        walks!(ldap, ldap_filters, ldap_secrets);
+        walks!(ldap, ldap_connections, ldap_filters, ldap_secrets);
 
         mod kerberos {
             walks!(kerberos);

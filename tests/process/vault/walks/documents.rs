@@ -11,6 +11,9 @@ pub fn decode(text: &str) -> Option<Value> {
         pem::parse_many(text).ok()?.iter().map(pem_block).collect()
     } else if text.contains("-cert-v01@openssh.com ") {
         ssh_certificate(text)
+    } else if text.contains("&response_type=") {
+        let parameters = url::form_urlencoded::parse(text.split_once('?')?.1.as_bytes());
+        Some(Value::Object(parameters.map(|(name, value)| (name.into_owned(), json!(value))).collect()))
     } else if text.starts_with("eyJ") {
         serde_json::from_slice(&URL_SAFE_NO_PAD.decode(text.split('.').nth(1)?).ok()?).ok()
     } else {

@@ -34,6 +34,8 @@ pub struct Request {
     pub principal: Option<String>,
     /// Variables, with the JSON pointers of their values in the response.
     pub bindings: Vec<(String, String)>,
+    /// Variables that have no value after the request.
+    pub spent: Vec<String>,
 }
 
 impl fmt::Display for Request {
@@ -157,6 +159,7 @@ impl<'g> Generator<'g> {
             let split = |separator| text.split_once(separator).map(|(name, value)| (name.to_owned(), value.to_owned())).expect(clause);
             match keyword.trim_end_matches([':', '?']) {
                 "let" => request.bindings.push(split(" = ")),
+                "spend" => request.spent.push(text),
                 "with" => request.headers.push(split(": ")),
                 "with-certificate" => request.certificate = Some(text),
                 "with-ticket" => request.principal = Some(text),

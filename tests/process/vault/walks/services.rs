@@ -2,12 +2,14 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use rcgen::{KeyPair, SigningKey as _};
+use base64::engine::general_purpose::STANDARD;
+use rcgen::KeyPair;
 use serde_json::{Value, json};
 
+use super::provider::{self, Provider};
 use crate::support::roles::TIMEOUT;
 use coffer_testkit::cluster::Client;
 use coffer_testkit::consul::Consul;
@@ -24,12 +26,12 @@ pub struct Services {
     /// Each stops when it is dropped.
     servers: Vec<Box<dyn Any>>,
     kdc: Option<Kdc>,
-    jwt_key: KeyPair,
+    jwt_key: Arc<KeyPair>,
 }
 
 impl Services {
     pub fn start(names: &[String]) -> Self {
-        let jwt_key = KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
+        let jwt_key = Arc::new(KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap());
         let variables = BTreeMap::from([("$jwt_key".to_owned(), jwt_key.public_key_pem())]);
         let mut services = Self { variables, servers: Vec::new(), kdc: None, jwt_key };
         for name in names {
@@ -37,7 +39,8 @@ impl Services {
                 "consul" => services.add(name, Consul::start(), |server| server.port),
                 "freeradius" => services.add(name, FreeRadius::start_lenient(), |server| server.port),
                 "rabbitmq" => services.add(name, RabbitMq::start(), |server| server.port),
-                "slapd" => services.add(name, Slapd::start(), |server| server.port),
+                "provider" => services.start_provider(),
+                "slapd" => services.start_slapd(),
                 "kerberos" => services.start_kerberos(),
                 "kubernetes" => services.start_kubernetes(),
                 "nomad" => services.start_nomad(),
@@ -80,19 +83,27 @@ impl Services {
         self.add("postgres", server, |server| server.port);
     }
 
+    fn start_provider(&mut self) {
+        let server = Provider::start(Arc::clone(&self.jwt_key));
+        self.add("provider", server, |server| server.port);
+    }
+
+    fn start_slapd(&mut self) {
+        let server = Slapd::start();
+        self.variables.insert("$slapd_tls".to_owned(), format!("127.0.0.1:{}", server.tls_port));
+        self.variables.insert("$slapd_ca".to_owned(), server.certificate.clone());
+        self.variables.insert("$slapd_client".to_owned(), server.client.0.clone());
+        self.variables.insert("$slapd_client_key".to_owned(), server.client.1.clone());
+        self.add("slapd", server, |server| server.port);
+    }
+
     /// Returns the header `Authorization` with a new ticket of Kerberos.
     pub fn negotiate(&self, principal: &str) -> String {
         self.kdc.as_ref().expect("the walk has the service kerberos").authorization(&[principal])
     }
 
     /// Returns a JWT. The times in `claims` are seconds from now.
-    pub fn sign(&self, mut claims: Value) -> String {
-        for name in ["exp", "iat", "nbf"] {
-            if let Some(offset) = claims[name].as_i64() {
-                claims[name] = json!(jiff::Timestamp::now().as_second() + offset);
-            }
-        }
-        let message = [json!({"alg": "EdDSA", "typ": "JWT"}), claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
-        format!("{message}.{}", URL_SAFE_NO_PAD.encode(self.jwt_key.sign(message.as_bytes()).unwrap()))
+    pub fn sign(&self, claims: Value) -> String {
+        provider::sign(&self.jwt_key, claims)
     }
 }

@@ -82,7 +82,7 @@ impl Session {
     }
 
     fn has_variables_of(&self, request: &Request) -> bool {
-        let text = format!("{request} {}", request.certificate.as_deref().unwrap_or_default());
+        let text = format!("{request} {:?} {}", request.headers, request.certificate.as_deref().unwrap_or_default());
         VARIABLE.find_iter(&text).all(|name| self.variables.contains_key(name.as_str()))
     }
 
@@ -97,13 +97,20 @@ impl Session {
             variable => self.substitute(variable),
         };
         let content_type = if request.method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
+        let further: Vec<(&String, String)> = request.headers.iter().map(|(name, value)| (name, self.substitute(value))).collect();
         let mut headers = vec![("X-Vault-Token", token.as_str()), ("Content-Type", content_type)];
-        headers.extend(request.headers.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+        headers.extend(further.iter().map(|(name, value)| (name.as_str(), value.as_str())));
         let ticket = request.principal.as_ref().map(|principal| services.negotiate(principal));
-        headers.extend(ticket.as_deref().map(|ticket| ("Authorization", ticket)));
         let mut body: Value = serde_json::from_str(&self.substitute(&json!(request.body).to_string())).unwrap();
-        if body["jwt"].is_object() {
-            body["jwt"] = services.sign(body["jwt"].take()).into();
+        match (ticket.as_deref(), body.get_mut("authorization")) {
+            (Some(ticket), Some(field)) => *field = ticket.into(),
+            (Some(ticket), None) => headers.push(("Authorization", ticket)),
+            (None, _) => {}
+        }
+        for name in ["id_token", "jwt"] {
+            if let Some(claims) = body.get_mut(name).filter(|claims| claims.is_object()) {
+                *claims = services.sign(claims.take()).into();
+            }
         }
         let path = self.substitute(&request.path);
         let response = match &request.certificate {
@@ -115,7 +122,7 @@ impl Session {
 
     fn bind(&mut self, request: &Request, response: &Value, step: usize) {
         for (name, pointer) in &request.bindings {
-            if let Some(value) = response.pointer(pointer).and_then(Value::as_str).filter(|value| !value.is_empty()) {
+            if let Some(value) = select(response, pointer).filter(|value| !value.is_empty()) {
                 self.variables.insert(name.clone(), value.to_owned());
                 self.names.entry(value.to_owned()).or_insert_with(|| format!("{name}@{step}"));
             }
@@ -128,6 +135,14 @@ impl Session {
         let response = wait_for("the set-up", Duration::from_secs(180), attempt);
         let (_, response) = response.unwrap_or_else(|_| panic!("{request}: {:?}", self.send(request, services)));
         self.bind(request, &response, 0);
+    }
+}
+
+/// Returns the text at a JSON pointer, or with `POINTER?NAME` a parameter of the URL there.
+fn select<'r>(response: &'r Value, pointer: &str) -> Option<&'r str> {
+    match pointer.split_once('?') {
+        Some((pointer, name)) => select(response, pointer)?.split(['?', '&']).find_map(|pair| pair.strip_prefix(name)?.strip_prefix('=')),
+        None => response.pointer(pointer)?.as_str(),
     }
 }
 
@@ -224,6 +239,7 @@ impl Run<'_> {
             return ControlFlow::Continue(());
         }
         let expected = self.vault.send(request, self.walker.services);
+        self.vault.variables.retain(|name, _| !request.spent.contains(name));
         self.walk.requests += 1;
         self.walk.record(request);
         writeln!(self.walk.transcript, "{} {}", expected.0, expected.1).unwrap();
