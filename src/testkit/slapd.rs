@@ -31,10 +31,16 @@ objectClass: simpleSecurityObject
 cn: reader
 userPassword: of-the-reader
 
-dn: cn=rotated,dc=example,dc=org
+dn: cn=rotated1,dc=example,dc=org
 objectClass: organizationalRole
 objectClass: simpleSecurityObject
-cn: rotated
+cn: rotated1
+userPassword: aaaaaaaaaaaa
+
+dn: cn=rotated2,dc=example,dc=org
+objectClass: organizationalRole
+objectClass: simpleSecurityObject
+cn: rotated2
 userPassword: aaaaaaaaaaaa
 
 dn: uid=Alice,ou=people,dc=example,dc=org
@@ -130,7 +136,7 @@ impl Slapd {
              TLSCertificateFile {at}/shown.pem\nTLSCertificateKeyFile {at}/shown.key\n\
              TLSCACertificateFile {at}/client.pem\nTLSVerifyClient demand\n\
              database mdb\nmaxsize 16777216\nsuffix dc=example,dc=org\ndirectory {at}/data\n\
-             access to dn.exact=cn=rotated,dc=example,dc=org attrs=userPassword by self =w by anonymous auth by * none\n\
+             access to dn.regex=^cn=rotated attrs=userPassword by self =w by anonymous auth by * none\n\
              access to attrs=userPassword by dn.exact=cn=reader,dc=example,dc=org =w by anonymous auth by * none\naccess to * by * read\n"
         );
         write("slapd.conf", &config);
