@@ -5,19 +5,20 @@ use x509_cert::der::oid::AssociatedOid;
 use x509_cert::ext::Extension;
 use x509_cert::ext::pkix::{AuthorityKeyIdentifier, BasicConstraints};
 
-use super::authority::{NO_URLS, authority_extensions, free_role, key_of, path_length, requested_usage};
+use super::authority::{NO_URLS, authority_extensions, existing_key_warning, free_role, key_of, path_length, requested_usage};
 use super::content::{add_others, alt_names, places, urls_of};
 use super::format::Format;
 use super::issuer_cache::LoadedIssuer;
 use super::names::requested_names;
 use super::validity::{LeafNotAfter, Validity, ValidityLimits};
+use super::x509::alt_names::{AltNames, Utf8OtherName};
 use super::x509::certificate::{ParsedCertificate, Template};
 use super::x509::extensions::{self, extension};
 use super::x509::key_type::KeyType;
 use super::x509::request::{self, SigningRequest};
 use super::x509::{pem, serial};
 use super::{Pki, certs, portable, urls};
-use coffer_sdk::{Call, EngineError, Reply, Storage};
+use coffer_sdk::{Call, EngineError, FieldData, Reply, Storage};
 
 /// `POST intermediate/generate/:exported`, `intermediate/cross-sign` and `issuers/generate/intermediate/:exported`: a certificate signing
 /// request for another authority.
@@ -41,7 +42,8 @@ pub(super) async fn generate_intermediate(call: &Call<'_>, storage: &mut Storage
     fields.insert("csr".to_owned(), bundle.map_or_else(|| text.clone(), |key| format!("{key}\n{text}")).into());
     fields.insert("key_id".to_owned(), key_id.into());
     fields.extend(private);
-    let reply = Reply::data(fields);
+    let mut reply = Reply::data(fields);
+    reply.warnings.extend(existing_key_warning(call));
     let and = "Since this certificate is an intermediate, it might be useful to regenerate this certificate after fixing this problem for the root \
                mount.";
     Ok(if urls::load(storage)?.is_empty() { reply.warn(format!("{NO_URLS} {and}")) } else { reply })
@@ -71,6 +73,17 @@ fn constraint_below(signer: &LoadedIssuer, requested: Option<u8>) -> Result<Opti
     }
 }
 
+/// Returns the alternative names of `request`, whose other names are replaced by `other_sans`. `None` without that field.
+fn with_other_sans(data: &FieldData, request: &SigningRequest) -> Result<Option<Extension>, EngineError> {
+    let texts = data.texts("other_sans")?.unwrap_or_default();
+    if texts.is_empty() {
+        return Ok(None);
+    }
+    let others = texts.iter().map(|text| Utf8OtherName::parse(text)).collect::<Result<Vec<_>, _>>().map_err(EngineError::Invalid)?;
+    let names = AltNames { others, ..AltNames::of(&request.extensions) };
+    Ok(Some(extension(false, &names.encoded()?)?))
+}
+
 /// `POST root/sign-intermediate` and `issuer/:ref/sign-intermediate`.
 pub(super) async fn sign_intermediate(engine: &Pki, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let (data, format) = (call.data(), Format::of(call.data())?);
@@ -93,6 +106,7 @@ pub(super) async fn sign_intermediate(engine: &Pki, call: &Call<'_>, storage: &m
     let urls = urls_of(storage, &signer)?;
     let mut extensions = authority_extensions(data, &request.key, Some(&signer.key_identifier), constraint, &urls)?;
     if uses_request {
+        extensions.extend(with_other_sans(data, &request)?);
         add_others(&mut extensions, &request.extensions);
     } else {
         extensions.extend(alt_names(&names)?);
