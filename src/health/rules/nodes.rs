@@ -97,7 +97,7 @@ fn check_process(site: &Site, node: &Node, process: &Process, findings: &mut Fin
             let message = format!("The {} certificate of {name} {when}.", certificate.name);
             let advice = match certificate.name.as_str() {
                 "cluster" => "Unseal the node, and let it reach its active node, which renews the certificate.",
-                _ => "Replace the file, and send the node SIGHUP.",
+                _ => "Replace the file, and send the node SIGHUP. If it is from `coffer setup`: docs/tasks/setup.md#certificates.",
             };
             findings.add(Kind::CertificateExpires, severity, subject, message, advice);
         }

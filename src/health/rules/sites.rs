@@ -19,7 +19,7 @@ pub(super) fn check(set: &Set, findings: &mut Findings) {
             let advice = if set.sites.iter().any(is_cut_off) {
                 "Other sites run, but this one can't reach them: run `coffer health` at one of them, and repair the network."
             } else if set.settings().is_some_and(|settings| settings.auto_failover) {
-                "Start a majority of the sites: they elect a primary."
+                "Start a majority of the sites: they elect a primary. If most are lost: docs/runbooks/replace-site.md#most-sites-are-lost."
             } else {
                 "Start and unseal the primary. If it is lost, promote the secondary that `coffer replication topology` names."
             };
@@ -41,6 +41,11 @@ fn advice_for_failover(set: &Set) -> String {
     if (1..VOTERS_MIN).contains(&voters) {
         return format!("The set has {voters} voters, and needs {VOTERS_MIN}: add a site with `coffer site invite`, or a witness.");
     }
+    if set.primary().is_some_and(|primary| has_replaced_voters(set, primary)) {
+        return "Most voters were replaced. Start the group again: `coffer write sys/replication/config auto_failover=false`, then \
+                `coffer site protect`."
+            .to_owned();
+    }
     for site in &set.sites {
         let runs = |id: &str| set.site(id).is_some_and(|other| other.state != SiteState::Unreachable);
         if let Some((other, _)) = site.failover_voters.iter().find(|(id, is_reached)| !**is_reached && runs(id)) {
@@ -48,6 +53,13 @@ fn advice_for_failover(set: &Set) -> String {
         }
     }
     "Resolve the findings of the other sites, and start all witnesses.".to_owned()
+}
+
+/// Reports whether a majority of the voters is unreachable for the primary, although sites with their names stream from it.
+fn has_replaced_voters(set: &Set, primary: &Site) -> bool {
+    let streams = |id: &str| set.site(id).is_some_and(|site| site.state == SiteState::Streaming);
+    let replaced = primary.failover_voters.iter().filter(|(id, is_reached)| !**is_reached && streams(id)).count();
+    replaced > 0 && replaced * 2 >= primary.failover_voters.len()
 }
 
 fn count_nodes(site: &Site, state: NodeState) -> usize {

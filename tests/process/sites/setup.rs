@@ -277,6 +277,22 @@ mod alone {
     use crate::support::manual::page_blocks;
 
     #[test]
+    fn the_last_site_replaces_the_two_others() {
+        let operator = Operator::with_first_node(5, "");
+        operator.run("coffer site invite us $m1 >us; join $m1 us; coffer site invite ap $m2 >ap; join $m2 ap");
+        operator.run("coffer site protect; login; coffer secrets enable -path=app kv; coffer kv put app/a v=retained");
+        operator.eventually("coffer kv get -address=$m1 app/a", "retained");
+        operator.run("ssh $m2 sudo systemctl stop coffer; ssh $m0 sudo systemctl stop coffer");
+        operator.eventually("coffer health", "#most-sites-are-lost");
+        let runbook = page_blocks("runbooks/replace-site", &[("https://10.0.2.1:8200", "$m1"), ("10.0.1.4", "$m3"), ("10.0.3.4", "$m4")]);
+        operator.run(&runbook[2]);
+        operator.prints(&runbook[3], "does not respond either");
+        operator.eventually("coffer health", "Most voters were replaced");
+        operator.prints(&runbook[4], "Success! The set survives");
+        operator.prints("coffer kv put app/b v=1; coffer kv get -address=$m4 app/a", "retained");
+    }
+
+    #[test]
     fn a_lost_primary_is_replaced_and_a_site_removed_without_a_trace() {
         let operator = Operator::with_first_node(5, "");
         operator.fails("coffer site protect", "Only one site has all data");

@@ -84,6 +84,11 @@ impl LiveSites {
         errors
     }
 
+    /// Reports whether `id` has been activated, and doesn't respond.
+    pub fn is_silent(&self, id: &str) -> bool {
+        !self.0.contains_key(id) && self.0.values().any(|site| site.member(id).is_some())
+    }
+
     /// Returns the primary and its id.
     pub fn primary(&self) -> Result<(&str, &LiveSite), Failure> {
         let generation = |site: &LiveSite| site.status["generation"].as_u64();

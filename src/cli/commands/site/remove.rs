@@ -75,6 +75,12 @@ pub(super) fn replace(run: &mut Invocation) -> Outcome {
     for warning in removal.warnings.iter().filter(|warning| !warning.contains(TOO_FEW_VOTERS)) {
         run.warn(&format!("WARNING! {warning}"));
     }
+    for other in texts(&removal.primary.status["known_secondaries"]).iter().filter(|other| *other != id && sites.is_silent(other)) {
+        run.warn(&format!(
+            "WARNING! The site {other:?} does not respond either. While writes wait for it, the new site gets no data: start or replace \
+             it too."
+        ));
+    }
     if run.is("dry-run") {
         return Ok(draft.show_dry_run(run));
     }
