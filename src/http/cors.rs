@@ -5,10 +5,6 @@ use coffer_core::{Cors, RawRequest, RawResponse};
 
 const METHODS: &str = "DELETE,GET,OPTIONS,POST,PUT,PATCH,LIST";
 
-/// Headers that are always allowed.
-const HEADERS: &str = "Content-Type,X-Requested-With,X-Vault-AWS-IAM-Server-ID,X-Vault-MFA,X-Vault-No-Request-Forwarding,\
-                       X-Vault-Wrap-Format,X-Vault-Wrap-TTL,X-Vault-Policy-Override,Authorization,X-Vault-Token,X-Vault-Namespace";
-
 fn header<'r>(raw: &'r RawRequest, name: &str) -> Option<&'r str> {
     raw.headers.iter().find(|(key, _)| key == name).and_then(|(_, value)| std::str::from_utf8(value).ok())
 }
@@ -26,7 +22,7 @@ pub fn preflight_response(cors: &Cors, raw: &RawRequest) -> Option<HttpResponse>
     if !METHODS.split(',').any(|method| method == requested) {
         return Some(HttpResponse::errors(405, Vec::new()));
     }
-    let headers = cors.allowed_headers.iter().fold(HEADERS.to_owned(), |all, more| format!("{all},{more}"));
+    let headers = format!("{},X-Vault-Namespace", cors.all_headers().join(","));
     let response = HttpResponse::empty(200)
         .with_header("access-control-allow-methods", METHODS.to_owned())
         .with_header("access-control-allow-headers", headers)

@@ -180,7 +180,7 @@ fn cors(txn: &mut Txn) -> Result<Reply, EngineError> {
         Some(cors) => Reply::json(json!({
             "enabled": cors.enabled,
             "allowed_origins": cors.allowed_origins,
-            "allowed_headers": cors.allowed_headers,
+            "allowed_headers": cors.all_headers(),
         })),
         None => Reply::json(json!({ "enabled": false })),
     })

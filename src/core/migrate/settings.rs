@@ -11,10 +11,6 @@ use crate::mounts::Cors;
 use crate::node::seal::RotateConfig;
 use coffer_migrate::{BackupError, MigrationReport, UnsealedBackup, seconds};
 
-/// Headers that rows contain besides the configured ones. Coffer always allows them.
-const CLIENT_HEADERS: [&str; 3] = ["authorization", "content-type", "x-requested-with"];
-const CLIENT_PREFIX: &str = "x-vault-";
-
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct SourceCors {
@@ -47,14 +43,10 @@ pub(super) fn migrate(backup: &UnsealedBackup, sink: &mut SnapshotSink<'_>, repo
     take_rotation(backup, sink, report)?;
     take_activity(backup, sink)?;
     if let Some(source) = backup.json::<SourceCors>("sys/config/cors")?.filter(|source| source.enabled == 1) {
-        let is_configured = |name: &String| {
-            let name = name.to_lowercase();
-            !CLIENT_HEADERS.contains(&name.as_str()) && !name.starts_with(CLIENT_PREFIX)
-        };
         let cors = Cors {
             enabled: true,
             allowed_origins: source.allowed_origins.unwrap_or_default(),
-            allowed_headers: source.allowed_headers.unwrap_or_default().into_iter().filter(is_configured).collect(),
+            allowed_headers: source.allowed_headers.unwrap_or_default(),
         };
         sink.write(|txn| txn.put_json(keys::config("cors"), &cors))?;
     }

@@ -24,6 +24,28 @@ pub struct Cors {
     pub allowed_headers: Vec<String>,
 }
 
+impl Cors {
+    /// The headers that are allowed without being configured, in Vault's order.
+    const STANDARD_HEADERS: [&str; 10] = [
+        "Content-Type",
+        "X-Requested-With",
+        "X-Vault-AWS-IAM-Server-ID",
+        "X-Vault-MFA",
+        "X-Vault-No-Request-Forwarding",
+        "X-Vault-Wrap-Format",
+        "X-Vault-Wrap-TTL",
+        "X-Vault-Policy-Override",
+        "Authorization",
+        "X-Vault-Token",
+    ];
+
+    /// Returns the standard headers, and then the configured ones.
+    pub fn all_headers(&self) -> Vec<&str> {
+        let is_custom = |name: &&str| !Self::STANDARD_HEADERS.iter().any(|standard| standard.eq_ignore_ascii_case(name));
+        Self::STANDARD_HEADERS.into_iter().chain(self.allowed_headers.iter().map(String::as_str).filter(is_custom)).collect()
+    }
+}
+
 /// Cached settings.
 #[derive(Clone, Debug, Default)]
 struct StoredSettings {

@@ -28,7 +28,7 @@ pub(super) async fn write(api: &QuotasApi, call: &Call<'_>, txn: &mut Txn) -> Re
     api.check(&existing.lease_counts, name, &rule.place).await?;
     api.quotas.leases.begin(&folder).await?;
     txn.put_json(row, &rule);
-    Ok(Reply::empty())
+    target::written(api, &rule.place, rule.inheritable)
 }
 
 pub(super) fn read(api: &QuotasApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {

@@ -79,7 +79,7 @@ pub(super) async fn write(api: &QuotasApi, call: &Call<'_>, txn: &mut Txn) -> Re
     let existing = api.quotas.begin_change(txn)?;
     api.check(&existing.rate_limits, name, &rule.place).await?;
     txn.put_json(row, &rule);
-    Ok(Reply::empty())
+    target::written(api, &rule.place, rule.inheritable)
 }
 
 pub(super) fn read(name: &str, txn: &mut Txn) -> Result<Reply, EngineError> {

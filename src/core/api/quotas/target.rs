@@ -2,7 +2,7 @@
 
 use super::QuotasApi;
 use crate::access::quota::rules::QuotaTarget;
-use coffer_sdk::{EngineError, FieldData, MountClass};
+use coffer_sdk::{EngineError, FieldData, MountClass, Reply};
 
 /// Reads `path` and `role`.
 ///
@@ -44,4 +44,13 @@ pub(super) fn read(api: &QuotasApi, data: &FieldData) -> Result<QuotaTarget, Eng
 
 fn unsuitable(path: &str) -> String {
     format!("Mount path {path:?} is not a valid auth method and therefore unsuitable for use with role-based quotas")
+}
+
+/// Returns the response to a write. Earlier releases have accepted `inheritable` for a mount, so it is not refused.
+pub(super) fn written(api: &QuotasApi, target: &QuotaTarget, is_inheritable: bool) -> Result<Reply, EngineError> {
+    let is_namespace = target.mount.is_empty() || api.mounts.namespaces()?.at(&target.mount).is_some();
+    if is_inheritable && !is_namespace {
+        return Ok(Reply::empty().warn("inheritable has no effect, because the quota is not that of a namespace."));
+    }
+    Ok(Reply::empty())
 }

@@ -65,6 +65,8 @@ async fn a_rate_limit_is_returned_as_written() {
     });
     assert_eq!(test.data(Read, "sys/quotas/rate-limit/web", Value::Null).await, web);
     assert_eq!(test.data(List, "sys/quotas/rate-limit/", Value::Null).await["keys"], json!(["all", "web"]));
+    let inheritable = json!({ "rate": 1, "path": "auth/approle", "inheritable": true });
+    assert!(test.call(Update, "sys/quotas/rate-limit/web", inheritable).await.unwrap().warnings[0].contains("has no effect"));
     test.call(Delete, "sys/quotas/rate-limit/web", Value::Null).await.unwrap();
     assert_eq!(test.data(List, "sys/quotas/rate-limit/", Value::Null).await["keys"], json!(["all"]));
 }
