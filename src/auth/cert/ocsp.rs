@@ -97,20 +97,23 @@ async fn status(engine: &Cert, role: &Role, chain: &[Vec<u8>], now: Timestamp) -
         return Ok(kept.is_revoked);
     }
     let servers = if role.ocsp.servers.is_empty() { servers_of(&chain[0]) } else { role.ocsp.servers.clone() };
-    let (mut unheard, mut good) = ("the certificate names none".to_owned(), None);
+    let (mut failure, mut latest): (Option<String>, Option<OcspStatus>) = (None, None);
     for url in servers.iter().take(SERVERS_MAX) {
         match ask_one(engine, role, url, &question, &issuer, now).await {
-            Err(why) if role.ocsp.asks_all => return Err(why),
-            Err(why) => unheard = why,
+            // A later server may report a revocation, which also stops a role that fails open.
+            Err(why) => failure = Some(why),
             Ok(reply) => {
-                good = Some(reply);
+                latest = Some(reply);
                 if reply.is_revoked || !role.ocsp.asks_all {
                     break;
                 }
             }
         }
     }
-    let reply = good.ok_or(unheard)?;
+    let is_complete = failure.is_none() || !role.ocsp.asks_all;
+    let Some(reply) = latest.filter(|reply| reply.is_revoked || is_complete) else {
+        return Err(failure.unwrap_or_else(|| "the certificate names none".to_owned()));
+    };
     engine.answers.kept.insert(key, reply);
     Ok(reply.is_revoked)
 }
@@ -194,9 +197,9 @@ fn read(body: &[u8], question: &CertId, issuer: &[u8], now: Timestamp) -> Result
     }
     let result = reply.tbs_response_data.responses.iter().find(|result| {
         let requested = &result.cert_id;
-        requested.serial_number == question.serial_number
-            && requested.issuer_key_hash == question.issuer_key_hash
-            && requested.issuer_name_hash == question.issuer_name_hash
+        let is_as_requested =
+            requested.issuer_key_hash == question.issuer_key_hash && requested.issuer_name_hash == question.issuer_name_hash;
+        requested.serial_number == question.serial_number && (is_as_requested || has_sha256_of(requested, &issuer))
     });
     let result = result.ok_or("the response is for another certificate")?;
     let since = result.this_update.0.to_unix_duration().as_secs();
@@ -209,6 +212,13 @@ fn read(body: &[u8], question: &CertId, issuer: &[u8], now: Timestamp) -> Result
         CertStatus::Revoked(_) => Ok(OcspStatus { is_revoked: true, since, until }),
         CertStatus::Unknown(_) => Err("the server does not know the certificate"),
     }
+}
+
+/// Reports whether `id` identifies `issuer` with SHA-256. A server that signs its responses in advance ignores the hash of the request.
+fn has_sha256_of(id: &CertId, issuer: &X509Certificate<'_>) -> bool {
+    let name = Hash::Sha2_256.digest(issuer.subject().as_raw());
+    let key = Hash::Sha2_256.digest(&issuer.public_key().subject_public_key.data);
+    id.issuer_name_hash.as_bytes() == name.as_slice() && id.issuer_key_hash.as_bytes() == key.as_slice()
 }
 
 /// Returns the signed bytes: the first element of a signed structure.
