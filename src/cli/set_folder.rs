@@ -37,7 +37,7 @@ pub fn nodes() -> Result<Vec<String>, Failure> {
     let nodes = folder.nodes()?;
     if nodes.is_empty() {
         let file = folder.0.join(NODES);
-        return Err(Failure::local(format!("{} lists no nodes: write the API URL of each node into it, one per line", file.display())));
+        return Err(Failure::local(format!("{} lists no nodes: write a line `URL # SITE` for the API of each node", file.display())));
     }
     Ok(nodes.into_iter().map(|node| node.url).collect())
 }
@@ -74,6 +74,23 @@ impl SetFolder {
             }
         }
         Ok(nodes)
+    }
+
+    /// Returns the URLs of the nodes of `site`, for its removal.
+    ///
+    /// # Errors
+    /// If a line names no site: that node might stay in the list, and keep receiving tokens and key shares.
+    pub fn urls_of(&self, site: &str) -> Result<Vec<String>, Failure> {
+        let nodes = self.nodes()?;
+        if let Some(node) = nodes.iter().find(|node| node.site.is_empty()) {
+            let file = self.0.join(NODES);
+            return Err(Failure::local(format!(
+                "Nothing was changed: {} doesn't name the site of {}. Append `# SITE` to each of its lines.",
+                file.display(),
+                node.url
+            )));
+        }
+        Ok(nodes.into_iter().filter(|node| node.site == site).map(|node| node.url).collect())
     }
 
     /// Returns the path of the folder.

@@ -341,6 +341,9 @@ mod alone {
         operator.run("login -address=$m2 -token-only >stolen-token");
         let use_stolen_token = "VAULT_TOKEN=$(tail -n 1 stolen-token) coffer token lookup -address=$m1";
         operator.run(use_stolen_token);
+        let without_sites =
+            "cp -r .config/coffer/set plain; sed -i 's/#.*//' plain/nodes; COFFER_SET=plain coffer site remove -compromised ap";
+        operator.fails(without_sites, "Nothing was changed … Append `# SITE`");
         operator.fails("coffer site remove -compromised nowhere", "has revoked no site");
         operator.prints("coffer site remove -compromised -dry-run ap", "dry run … app/: all secrets");
 

@@ -19,7 +19,7 @@ const COMPROMISED: &str = "sys/replication/performance/primary/compromised";
 pub(super) fn run(run: &mut Invocation) -> Outcome {
     let client = run.client()?;
     let (id, folder) = (run.arg(0), SetFolder::locate()?);
-    let stolen_nodes = Vec::from_iter(folder.nodes()?.into_iter().filter(|node| node.site == id).map(|node| node.url));
+    let stolen_nodes = folder.urls_of(id)?;
     let find_survivors = || -> Result<LiveSites, Failure> {
         let mut sites = LiveSites::find_without(&client, &stolen_nodes)?;
         sites.0.remove(id);

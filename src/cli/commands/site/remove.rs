@@ -97,8 +97,7 @@ impl<'a> Removal<'a> {
         }
         let members = sites.0.values().filter_map(|site| site.member(id));
         let mut cluster_urls = BTreeSet::from_iter(members.flat_map(|member| texts(&member["cluster_addresses"])));
-        let listed = folder.nodes()?.into_iter().filter(|node| node.site == id);
-        cluster_urls.extend(listed.filter_map(|node| NodeAddress::parse(&node.url).ok()).map(|node| node.cluster_url()));
+        cluster_urls.extend(folder.urls_of(id)?.iter().filter_map(|url| NodeAddress::parse(url).ok()).map(|node| node.cluster_url()));
         let secondaries = texts(&primary.status["known_secondaries"]);
         let is_admitted = secondaries.iter().any(|secondary| secondary == id);
         // Also proves the permission for invitations, before anything changes.
