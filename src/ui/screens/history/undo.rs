@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
-use super::{ADDRESS, CALLS_MAX, Selection, UNDO, failure, path_of, text};
+use super::{ADDRESS, CALLS_MAX, Selection, failure, path_of, text};
 use crate::call::{ApiCall, ApiError};
 use crate::page_context::{NavSection, PageContext, Screen, texts};
 use crate::parts::{self, StatusStyle};
+use coffer_types::undo::UndoPager;
 
 #[derive(Default)]
 struct Report {
@@ -21,10 +22,7 @@ pub(super) async fn show(ctx: &PageContext<'_>) -> Screen {
     let is_preview = !ctx.form.has("confirm");
     let selection = Selection::read(&ctx.form);
     let mut report = Report::default();
-    let mut result = run(ctx, UNDO, &selection, is_preview, &mut report).await;
-    if result.is_ok() {
-        result = run(ctx, coffer_types::undo::LOCAL_PATH, &selection, is_preview, &mut report).await;
-    }
+    let result = run(ctx, &selection, is_preview, &mut report).await;
     let has_work = report.objects.iter().any(|object| matches!(text(object, "action"), "restored" | "deleted"));
     let body = html! {
         @if let Err(error) = &result { (failure(error)) }
@@ -44,16 +42,21 @@ pub(super) async fn show(ctx: &PageContext<'_>) -> Screen {
         .breadcrumb("History", ADDRESS)
 }
 
-async fn run(ctx: &PageContext<'_>, path: &str, selection: &Selection, is_preview: bool, report: &mut Report) -> Result<(), ApiError> {
-    let mut body = json!(selection.0);
-    body["dry_run"] = is_preview.into();
-    for _ in 0..CALLS_MAX {
-        let page = ctx.call_api(&ApiCall::write(path, body.clone())).await?["data"].take();
-        report.objects.extend(page["objects"].as_array().into_iter().flatten().cloned());
-        report.hidden += page["hidden"].as_u64().unwrap_or(0);
-        report.gaps.extend(texts(&page["gaps"]));
-        let Some(next) = page["next"].as_str() else { return Ok(()) };
-        body["after"] = next.into();
+async fn run(ctx: &PageContext<'_>, selection: &Selection, is_preview: bool, report: &mut Report) -> Result<(), ApiError> {
+    let mut fields = coffer_types::object(json!(selection.0));
+    fields.insert("dry_run".to_owned(), is_preview.into());
+    let mut pager = UndoPager::new(fields, false);
+    let mut calls = 0;
+    // Only the plan is limited, so that no undo stops halfway.
+    while calls < CALLS_MAX || !pager.is_planning() {
+        let Some((path, fields)) = pager.next_request() else { return Ok(()) };
+        let page = ctx.call_api(&ApiCall::write(path, fields.into())).await?["data"].take();
+        if pager.record(&page).map_err(|unmatched| ApiError::because(unmatched.to_string()))? {
+            report.objects.extend(page["objects"].as_array().into_iter().flatten().cloned());
+            report.hidden += page["hidden"].as_u64().unwrap_or(0);
+            report.gaps.extend(texts(&page["gaps"]));
+        }
+        calls += 1;
     }
     Err(ApiError::because("This undo is too large for the web page. Use the command coffer undo."))
 }
