@@ -72,6 +72,13 @@ fn each_fault_has_its_findings_and_no_others() {
         (|set| set.sites[0].takeover = failover(), &[Kind::Failover]),
         (|set| lose(set, 0), &[Kind::NoPrimary, Kind::SiteUnreachable]),
         (|set| set.sites[1].state = SiteState::Primary, &[Kind::TwoPrimaries]),
+        (
+            |set| {
+                set.sites[1].state = SiteState::Primary;
+                set.sites[1].nodes[0].process.as_mut().unwrap().machine.disk_free_bytes = Some(0);
+            },
+            &[Kind::DiskFull],
+        ),
         (|set| set.sites[1].drill_until_ms = Some(NOW_MS), &[Kind::Drill]),
         (|set| set.sites[1].closed_reason = Some("stale".into()), &[Kind::SiteClosed]),
         (|set| set.sites[0].lacks_in_sync_secondary = true, &[Kind::NoSecondaryInSync]),
@@ -133,11 +140,12 @@ fn a_site_that_is_cut_off_or_lacks_its_quorum_has_one_finding_with_that_cause() 
     let findings = |states: [NodeState; 3]| {
         let mut set = protected(3);
         lose(&mut set, 1);
+        set.sites[1].error = Some("its disk is full".into());
         set.sites[1].nodes = states.map(|state| Node { state, is_voter: true, ..Node::default() }).into();
         Vec::from_iter(Report::of(set).problems().map(|finding| format!("{} {}", finding.message, finding.advice)))
     };
     let cut_off = findings([NodeState::Active, NodeState::Standby, NodeState::Standby]);
-    assert_eq!(cut_off, ["us runs, but eu can't reach it. Repair the network between the cluster ports of the sites."]);
+    assert!(matches!(&cut_off[..], [only] if only.starts_with("us runs, but eu gets no report from it: its disk is full.")), "{cut_off:?}");
     let without_quorum = findings([NodeState::Standby, NodeState::Unreachable, NodeState::Unreachable]);
     assert!(without_quorum[0].starts_with("us has no quorum. Unsealed nodes: 1 of 3."), "{without_quorum:?}");
     assert!(without_quorum[1..].iter().all(|finding| finding.ends_with("does not respond. Start it.")), "{without_quorum:?}");

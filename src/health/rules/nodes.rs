@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::{DAY_MS, Findings, SYNCHRONIZE_CLOCKS, Subject, clock_skew, command_at, expiry};
+use super::{DAY_MS, DISK_WRITABLE_BYTES, Findings, SYNCHRONIZE_CLOCKS, Subject, clock_skew, command_at, expiry};
 use crate::Severity::{Critical, Notice, Warning};
 use crate::{Kind, Node, NodeState, Process, Set, Site, SiteState};
 
 const DISK_LOW_BYTES: u64 = 1 << 30;
-/// Twice the free space below which a node rejects writes.
-const DISK_FULL_BYTES: u64 = 256 << 20;
+const DISK_FULL_BYTES: u64 = 2 * DISK_WRITABLE_BYTES;
 const CERTIFICATE_MARGIN_MS: u64 = 7 * DAY_MS;
 
 pub(super) fn check(set: &Set, findings: &mut Findings) {

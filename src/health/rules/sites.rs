@@ -1,6 +1,8 @@
 //! Rules for replication between sites, and for the work of each site.
 
-use super::{DAY_MS, Findings, MINUTE_MS, SYNCHRONIZE_CLOCKS, Subject, clock_skew, command_at, expiry, roughly, wall_time};
+use super::{
+    DAY_MS, DISK_WRITABLE_BYTES, Findings, MINUTE_MS, SYNCHRONIZE_CLOCKS, Subject, clock_skew, command_at, expiry, roughly, wall_time,
+};
 use crate::Severity::{Critical, Notice, Warning};
 use crate::{Kind, NodeState, Set, Site, SiteState, Takeover, TakeoverCause};
 
@@ -62,6 +64,11 @@ fn has_replaced_voters(set: &Set, primary: &Site) -> bool {
     replaced > 0 && replaced * 2 >= primary.failover_voters.len()
 }
 
+fn can_write(site: &Site) -> bool {
+    let active = site.nodes.iter().find(|node| node.state == NodeState::Active);
+    active.and_then(|node| node.process.as_ref()?.machine.disk_free_bytes).is_none_or(|free| free >= DISK_WRITABLE_BYTES)
+}
+
 fn count_nodes(site: &Site, state: NodeState) -> usize {
     site.nodes.iter().filter(|node| node.state == state).count()
 }
@@ -75,7 +82,9 @@ fn is_cut_off(site: &Site) -> bool {
 fn describe_unreachable(set: &Set, site: &Site) -> (String, String) {
     let id = &site.id;
     if is_cut_off(site) {
-        return (format!("{id} runs, but {} can't reach it.", set.observer), REPAIR_NETWORK.to_owned());
+        let cause = site.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
+        let advice = "Unless it is in a drill, repair that cause, or the network between the cluster ports of the sites.";
+        return (format!("{id} runs, but {} gets no report from it{cause}.", set.observer), advice.to_owned());
     }
     let unsealed = count_nodes(site, NodeState::Standby);
     if unsealed > 0 {
@@ -86,8 +95,8 @@ fn describe_unreachable(set: &Set, site: &Site) -> (String, String) {
     let message =
         if count_nodes(site, NodeState::Sealed) > 0 { format!("{id} is sealed.") } else { format!("No active node of {id} responds.") };
     let advice = format!(
-        "Start its nodes, and unseal them: `coffer operator unseal -all`. If they run, check the network. If it is lost: `coffer site \
-         replace {id}`."
+        "Start its nodes, and unseal them: `coffer operator unseal -all`. If they run, check the network and their disks, or wait for \
+         the end of a drill. If it is lost: `coffer site replace {id}`."
     );
     (message, advice)
 }
@@ -97,7 +106,7 @@ fn check_primary(set: &Set, primary: &Site, findings: &mut Findings) {
     if let Some(takeover) = &primary.takeover {
         check_takeover(set, primary, takeover, findings);
     }
-    for other in set.sites.iter().filter(|other| other.state == SiteState::Primary && other.id != primary.id) {
+    for other in set.sites.iter().filter(|other| other.state == SiteState::Primary && other.id != primary.id && can_write(other)) {
         let message = format!("{} still accepts writes, although {} has replaced it.", other.id, primary.id);
         findings.add(Kind::TwoPrimaries, Critical, Subject::Site(other), message, "Stop its clients, and demote it.");
     }
@@ -135,7 +144,7 @@ fn check_takeover(set: &Set, primary: &Site, takeover: &Takeover, findings: &mut
     };
     let message = format!("{} took over from {from} at {}{cause}. {loss}", primary.id, wall_time(takeover.at_ms));
     let (severity, advice) = match former {
-        Some(former) if is_cut_off(former) => (Critical, REPAIR_NETWORK.to_owned()),
+        Some(former) if is_cut_off(former) => (Critical, format!("{from} runs: see its finding.")),
         Some(_) if is_former_lost => (Critical, format!("Start and unseal {from}, or replace it: `coffer site replace {from}`.")),
         Some(_) => (Notice, format!("To switch back: `coffer replication switchover -to={from}`.")),
         None => (Notice, "Nothing needs to be done.".to_owned()),

@@ -31,7 +31,7 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
             Err(error) => Some(error),
             Ok(status) if !status.is_sealed() => None,
             Ok(status) => match status.threshold() {
-                None => Some("it is sealed, and waits for its auto-unseal service".to_owned()),
+                None => Some("it is sealed, and waits for its auto-unseal service. After `operator seal`, restart it".to_owned()),
                 Some(0) => Some("it is not initialized, and has not reached a cluster to join".to_owned()),
                 Some(_) => node.unseal(&keys).map_err(|failure| failure.text).and_then(|()| wait_until_unsealed(node)).err(),
             },

@@ -4,11 +4,12 @@ mod exec;
 mod journal;
 mod view;
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use coffer_health::{Clearance, Finding};
+use coffer_health::{Clearance, Finding, Kind};
 use coffer_types::Secret;
 use serde_json::json;
 
@@ -49,6 +50,9 @@ pub const COMMANDS: &[Command] = &[Command {
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
+/// Findings that are no longer tolerated once they have ended. Others may only be absent because their node has restarted.
+const OF_LINKS: [Kind; 4] = [Kind::NoSecondaryInSync, Kind::SecondaryDisconnected, Kind::ReplicationLag, Kind::FailoverNotReady];
+
 /// The name, the site and the node of a finding.
 type FindingId = (String, Option<String>, Option<String>);
 
@@ -63,7 +67,7 @@ struct Restart<'a> {
     keys: Vec<Secret<String>>,
     timeout: Duration,
     /// The findings from before the first restart.
-    tolerated: BTreeSet<FindingId>,
+    tolerated: RefCell<BTreeSet<FindingId>>,
 }
 
 fn restart(run: &mut Invocation) -> Outcome {
@@ -79,7 +83,7 @@ fn restart(run: &mut Invocation) -> Outcome {
     let client = run.client()?;
     let nodes = confirmed_nodes(run, &client)?;
     let timeout = run.parsed.time("timeout").map_or(TIMEOUT_DEFAULT, coffer_types::Ttl::duration);
-    let mut restart = Restart { run, client, nodes, keys: Vec::new(), timeout, tolerated: BTreeSet::new() };
+    let mut restart = Restart { run, client, nodes, keys: Vec::new(), timeout, tolerated: RefCell::default() };
     let mut journal = Journal::open(&restart.nodes, run.is("again"))?;
     let view = restart.prepare(is_dry_run)?;
     let pending = view.pending(journal.done());
@@ -134,7 +138,7 @@ impl Restart<'_> {
             }
         };
         view.problems.iter().for_each(|finding| self.run.warn(&describe(finding)));
-        self.tolerated = view.problems.iter().map(id_of).collect();
+        self.tolerated = RefCell::new(view.problems.iter().map(id_of).collect());
         Ok(view)
     }
 
@@ -213,7 +217,10 @@ impl Restart<'_> {
     fn settle(&self, restarted: Option<&Target>) -> Result<View, Failure> {
         self.wait("the set is as healthy as before", || {
             let view = self.view().map_err(|failure| failure.text)?;
-            let new: Vec<String> = view.problems.iter().filter(|finding| !self.tolerated.contains(&id_of(finding))).map(describe).collect();
+            let present: BTreeSet<FindingId> = view.problems.iter().map(id_of).collect();
+            let mut tolerated = self.tolerated.borrow_mut();
+            tolerated.retain(|id| present.contains(id) || !OF_LINKS.iter().any(|kind| kind.name() == id.0));
+            let new: Vec<String> = view.problems.iter().filter(|finding| !tolerated.contains(&id_of(finding))).map(describe).collect();
             match restarted {
                 _ if !new.is_empty() => Err(new.join("\n")),
                 Some(target) if !view.node(target).is_some_and(|(_, node)| node.is_healthy()) => Err(format!("{target} has not caught up")),
