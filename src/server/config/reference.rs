@@ -105,7 +105,7 @@ pub const STANZAS: &[StanzaKeys] = &[
             key("max_json_depth", "100", "Lowers the limit for the nesting of a body"),
             key("max_json_string_value_length", "1048576", "Lowers the limit for a string, in bytes"),
             key("max_json_object_entry_count", "10000", "Lowers the limit for the entries of an object"),
-            key("max_json_array_element_count", "10000", "Lowers the limit for the elements of an array"),
+            key("max_json_array_element_count", "50000", "Lowers the limit for the elements of an array"),
             key("max_json_token", "", "Limit for the values, keys and punctuation marks of a body"),
             key("max_token_header_size", "8192", "Lowers the limit for a token, in bytes"),
             key("tls_disable_client_certs", "false", "Does not request client certificates, which logins with `cert` need"),
