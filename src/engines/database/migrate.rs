@@ -6,6 +6,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::connection::ConnectionConfig;
+use super::credential_config::CredentialConfig;
 use super::static_role::StaticRole;
 use coffer_migrate::{BackupError, seconds, timestamp};
 use coffer_sdk::migrate::{MountImport, rename};
@@ -33,6 +34,7 @@ struct SourceStaticRole {
     db_name: String,
     statements: SourceStatements,
     credential_type: usize,
+    credential_config: Value,
     static_account: Option<SourceAccount>,
 }
 
@@ -183,7 +185,10 @@ fn static_role(source: SourceStaticRole, next_password: Option<String>, now: u64
     schedule.read(&FieldData(coffer_types::object(fields)), now)?;
     let rotated = timestamp(&account.last_vault_rotation).map_or(0, |time| time.secs());
     let due = if next_password.is_some() { now } else { schedule.due(if rotated == 0 { now } else { rotated }, now) };
+    let mut credential_config = CredentialConfig::default();
+    source.credential_config["password_policy"].as_str().unwrap_or_default().clone_into(&mut credential_config.password_policy);
     Ok(StaticRole {
+        credential_config,
         username: account.username,
         db_name: source.db_name,
         schedule,
@@ -213,6 +218,8 @@ mod tests {
         assert_eq!((role.password.as_str(), role.due), ("old", now - 60 + 86_400));
         let role = static_role(source(0), Some("new".to_owned()), now).unwrap();
         assert_eq!((role.password.as_str(), role.next_password.as_deref(), role.due), ("old", Some("new"), now));
+        let with_policy = SourceStaticRole { credential_config: json!({ "password_policy": "long" }), ..source(0) };
+        assert_eq!(static_role(with_policy, None, now).unwrap().credential_config.password_policy, "long");
         assert!(static_role(source(1), None, now).err().unwrap().to_string().contains("rsa_private_key"));
     }
 }
