@@ -101,12 +101,8 @@ impl Session {
         let mut headers = vec![("X-Vault-Token", token.as_str()), ("Content-Type", content_type)];
         headers.extend(further.iter().map(|(name, value)| (name.as_str(), value.as_str())));
         let ticket = request.principal.as_ref().map(|principal| services.negotiate(principal));
+        headers.extend(ticket.as_deref().map(|ticket| ("Authorization", ticket)));
         let mut body: Value = serde_json::from_str(&self.substitute(&json!(request.body).to_string())).unwrap();
-        match (ticket.as_deref(), body.get_mut("authorization")) {
-            (Some(ticket), Some(field)) => *field = ticket.into(),
-            (Some(ticket), None) => headers.push(("Authorization", ticket)),
-            (None, _) => {}
-        }
         for name in ["id_token", "jwt"] {
             if let Some(claims) = body.get_mut(name).filter(|claims| claims.is_object()) {
                 *claims = services.sign(claims.take()).into();
