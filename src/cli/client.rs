@@ -157,7 +157,8 @@ impl Client {
     /// # Errors
     /// If the server returns an error or cannot be reached, or if the call is printed instead.
     pub fn send(&self, call: &ApiCall) -> Result<ApiResponse, CallError> {
-        if let Some(explain) = self.explain.filter(|_| call.may_wrap) {
+        // Only reads may prepare the call that is printed.
+        if let Some(explain) = self.explain.filter(|_| call.may_wrap || call.method != "GET") {
             return Err(CallError::Printed(self.printed_call(explain, call)));
         }
         let url = self.url(call);
