@@ -36,10 +36,14 @@ fn history_follows_a_paths_filter() {
     assert!(is_on_disk("name-in-open") && !is_on_disk("name-in-hidden"));
     check(edge.active().put("sys/history/undo", &token, &json!({ "from": from })), 400, "paths filter");
 
+    check(edge.active().put("sys/policies/who-can", &token, &json!({ "path": "open/a" })), 200, "the paths filter of this site");
+
     let commands = format!(
         "coffer undo -from={from} -mount-paths=hiden=visible     # → -mount-paths names hiden
          coffer undo -from={from} -include-credentials=open/typo # → -include-credentials names open/typo
          coffer undo -from={from} -mount-paths=hidden=visible    # → add that path to the filter first
+         coffer undo -from={from} -output-curl-string            # → curl -X PUT
+         coffer history purge -output-policy open                # → sys/history/purge
          coffer read open/name-in-open                           # → No value found
          coffer undo -from={from} -mount-paths=hidden/=moved -include-credentials=open/name-in-open
          coffer undo -from={from} -mount-paths=hidden/=moved
@@ -104,7 +108,9 @@ fn an_undo_names_what_is_left_and_its_writes_are_readable_in_the_audit_log() {
            coffer undo -from={from} -dry-run                            # → for the reasons above: sys/audit/file.
            (coffer undo -from={from} || echo "exit code $?")            # → exit code 2
            cat audit.log                                                # → "path":"sys/policies/acl/ci"
-           coffer undo -from={from} -path=sys/policies"#
+           coffer policy delete ci
+           VAULT_TOKEN=$(coffer token create -use-limit=9 -field=token) coffer undo -from={from} -path=sys/policies
+           coffer policy read ci                                        # → former"#
     );
     run_commands(folder.path(), &cluster, &commands);
 }

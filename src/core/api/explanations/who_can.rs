@@ -22,6 +22,7 @@ const LISTED_MAX: usize = 1000;
 
 const TOKENS: &str = "Tokens that were created with these policies, and root tokens.";
 const ABOVE: &str = "Policies, groups and roles of the namespaces above this one.";
+const FILTERED: &str = "Roles and namespaces that the paths filter of this site excludes: ask a site without one.";
 
 #[derive(Default)]
 struct Report {
@@ -53,6 +54,7 @@ pub(super) async fn list(api: &ExplanationsApi, call: &Call<'_>, txn: &mut Txn) 
     } else {
         report.unknown.insert(TOKENS.to_owned());
         report.unknown.extend((!own.is_root()).then(|| ABOVE.to_owned()));
+        report.unknown.extend(txn.reader().positions().performance.is_filtered().then(|| FILTERED.to_owned()));
         let namespaces = api.mounts.namespaces()?;
         let below = Vec::from_iter(
             namespaces.along(&question.path).map(|entry| &entry.namespace).filter(|other| other.path.len() > own.path.len()),

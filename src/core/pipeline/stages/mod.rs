@@ -113,7 +113,7 @@ impl Stages {
             }
         };
 
-        undo_job::pass_on_approval(request, &mut txn)?;
+        undo_job::admit(request, &mut txn)?;
         self.logins.check_repeatable(request, &reply, &txn)?;
         let needs_primary = txn.reader().role().is_secondary() && portable::writes_primary_rows(&txn);
         if needs_primary && !self.logins.is_portable_login(request, &reply, &txn) {

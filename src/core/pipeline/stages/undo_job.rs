@@ -15,8 +15,17 @@ pub(super) fn starts_undo_job(request: &AuthorizedRequest<'_>) -> bool {
 }
 
 /// Passes the approval of `request` on to the job that its handler has written to `txn`.
-pub(super) fn pass_on_approval(request: &AuthorizedRequest<'_>, txn: &mut Txn) -> Result<(), EngineError> {
-    let Some(approval) = request.ctx.approvals.approval().filter(|_| starts_undo_job(request)) else { return Ok(()) };
+///
+/// # Errors
+/// If the token has limited uses: the job would spend them, and then nobody could read its result.
+pub(super) fn admit(request: &AuthorizedRequest<'_>, txn: &mut Txn) -> Result<(), EngineError> {
+    if !starts_undo_job(request) {
+        return Ok(());
+    }
+    if request.has_limited_token() {
+        return Err(EngineError::invalid("a job needs a token without a limit of uses: omit job"));
+    }
+    let Some(approval) = request.ctx.approvals.approval() else { return Ok(()) };
     let id = UndoJob::kind(request.ctx.request).job_id();
     if let Some(job) = UndoJob::read(txn, &id)? {
         UndoJob { approval: Some(approval.clone()), ..job }.write(txn, &id);
