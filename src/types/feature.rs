@@ -59,8 +59,6 @@ features! {
     NodeChecks = "node checks", Cluster;
     /// Nodes ignore clients and other sites during a drill.
     Drills = "drills", Cluster;
-    /// Jobs of the type `undo`.
-    UndoJobs = "undo as a job", Cluster;
     /// Rows of namespaces other than root.
     Namespaces = "namespaces", KnownNodes;
     /// Mounts and database connections of external plugins.

@@ -119,7 +119,7 @@ pub trait MountDirectory: Send + Sync + 'static {
         let _ = origin;
         false
     }
-    /// Reports whether an undo has restored the mount since `origin`.
+    /// Reports whether an undo has restored the mount or its namespace since `origin`.
     fn precedes_undo(&self, origin: Origin<'_>) -> bool {
         let _ = origin;
         false

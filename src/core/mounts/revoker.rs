@@ -152,8 +152,12 @@ impl MountDirectory for MountTable {
     }
 
     fn precedes_undo(&self, origin: Origin<'_>) -> bool {
-        self.router()
-            .is_ok_and(|table| table.by_id(origin.mount_id).is_some_and(|mounted| mounted.row.config.restored_ms > Some(origin.issued_ms)))
+        let Ok(table) = self.router() else { return false };
+        let Some(mounted) = table.by_id(origin.mount_id) else { return false };
+        let namespace = &mounted.mount.namespace.id;
+        let is_namespace_restored =
+            || self.namespaces().is_ok_and(|all| all.by_id(namespace).is_some() && !all.exists_since(namespace, origin.issued_ms));
+        mounted.row.config.restored_ms > Some(origin.issued_ms) || !namespace.is_root() && is_namespace_restored()
     }
 }
 

@@ -9,7 +9,6 @@ use tokio::sync::Notify;
 use super::record::ReplicationConfig;
 use crate::base::{ChangeLog, DerivedState, NamespaceRow, NodeContext, RowSet, WriteError, history_keys, keys};
 use crate::history::HistoryConfig;
-use crate::jobs::Job;
 use crate::mounts::{MountEntry, all_paths};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::EngineError;
@@ -34,7 +33,7 @@ impl FeatureUsage {
         let usage = Arc::new(Self { ctx, changes: Mutex::default(), changed: Notify::new(), protected: Mutex::default() });
         let settings = [history_keys::config(), keys::replication_config(Scope::Shared), keys::replication_config(Scope::Node)];
         let rows = settings.map(RowSet::from).into_iter().chain(protectable_rows().map(RowSet::from));
-        let rows = rows.chain([RowSet::from(keys::set_snapshots()), RowSet::from(keys::root_key()), RowSet::from(keys::jobs())]);
+        let rows = rows.chain([RowSet::from(keys::set_snapshots()), RowSet::from(keys::root_key())]);
         usage.ctx.caches.register("feature usage", rows, &usage);
         usage
     }
@@ -72,7 +71,6 @@ impl FeatureUsage {
             F::DeletionProtection => self.has_protected_rows(),
             F::SetSnapshots => Ok(self.ctx.has_rows(&keys::set_snapshots())?),
             F::RootKeyEpochs => Ok(self.ctx.keys().map_err(WriteError::from)?.root.epoch() > 0),
-            F::UndoJobs => self.has_undo_jobs(),
             // These store nothing that outlasts their use.
             F::Restore | F::FollowerReads | F::Switchover | F::NodeChecks | F::Drills => Ok(false),
             // Releases that have these don't report them when they join, and the downgrade guard can't tell them from earlier ones.
@@ -87,16 +85,6 @@ impl FeatureUsage {
     fn has_history(&self) -> Result<bool, EngineError> {
         let mut txn = self.ctx.begin().map_err(WriteError::from)?;
         Ok(HistoryConfig::read(&mut txn)?.is_enabled())
-    }
-
-    fn has_undo_jobs(&self) -> Result<bool, EngineError> {
-        let mut txn = self.ctx.begin().map_err(WriteError::from)?;
-        for id in txn.children(&keys::jobs(), None, usize::MAX)? {
-            if txn.get_json::<Job>(&keys::job(&id))?.is_some_and(|job| job.spec.kind.is_undo()) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
     }
 
     fn is_portable_in_use(&self) -> Result<bool, EngineError> {

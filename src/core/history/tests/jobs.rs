@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use super::{Fixture, assert_has};
+use crate::access::{MountDirectory as _, Origin};
 use crate::base::{NamespaceRow, keys};
 use crate::jobs::{Job, JobKind, JobSpec, JobState, Progress};
 use crate::testing::eventually;
@@ -73,6 +74,8 @@ async fn a_site_revokes_the_leases_of_a_deletion_that_it_has_never_seen() {
     let test = Fixture::new().await;
     test.put("sys/namespaces/team", json!({})).await;
     test.put("team/auth/token/create", json!({"policies": ["default"], "ttl": "1h"})).await;
+    test.put("team/sys/mounts/kv", json!({"type": "kv"})).await;
+    let mount = test.get("team/sys/mounts/kv").await;
     let leases = || test.count_rows(Scope::Local, &keys::leases(Scope::Local, "team/").path);
     assert_eq!(leases(), 1);
     test.mark();
@@ -80,6 +83,8 @@ async fn a_site_revokes_the_leases_of_a_deletion_that_it_has_never_seen() {
     let row: NamespaceRow = txn.get_json(&keys::namespace("team")).unwrap().unwrap();
     txn.put_json(keys::namespace("team"), &NamespaceRow { restored_ms: Some(now.0), ..row });
     test.node.context.commit(txn, now).await.unwrap();
+    let origin = Origin { issued_ms: now.0 - 1, mount_id: mount["uuid"].as_str().unwrap(), path: "team/kv/a" };
+    assert!(test.core.pipeline.stages.mounts.is_retired(origin), "its leases are not renewed until the job reaches them");
     test.mark();
     test.put("team/auth/token/create", json!({"policies": ["default"], "ttl": "1h"})).await;
     test.settle().await;

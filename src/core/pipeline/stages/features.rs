@@ -1,6 +1,5 @@
 //! Request fields that a node of an earlier release would ignore or misread. They are refused until all nodes are upgraded.
 
-use super::undo_job::starts_undo_job;
 use crate::api::deletion_protection;
 use crate::pipeline::prepare::{AuthorizedRequest, TargetHandler};
 use coffer_sdk::toolkit::Schedule;
@@ -12,9 +11,6 @@ const SCHEDULE: &str = "rotation_schedule";
 pub fn required_feature(request: &AuthorizedRequest<'_>) -> Option<Feature> {
     if !request.operation.is_write() {
         return None;
-    }
-    if starts_undo_job(request) {
-        return Some(Feature::UndoJobs);
     }
     let data = &request.ctx.request.data;
     let is_declared = |name: &str| request.target.route.fields.declared().any(|field| field.name == name);
