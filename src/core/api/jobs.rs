@@ -5,8 +5,8 @@ use std::sync::Arc;
 use serde_json::{Map, Value, json};
 
 use crate::base::SystemHandler::SyncHandler;
-use crate::base::{NodeContext, SystemApi, SystemEndpoint, keys};
-use crate::jobs::{Job, JobKind, JobState, JobStore};
+use crate::base::{NodeContext, SystemApi, SystemEndpoint};
+use crate::jobs::{Job, JobKind, JobState, JobStore, stored_ids};
 use crate::mounts::MountPath;
 use coffer_barrier::Txn;
 use coffer_sdk::Operation::{List, Read, Update};
@@ -85,7 +85,7 @@ fn describe(call: &Call<'_>, id: &str, job: &Job) -> Value {
 
 fn list(api: &JobsApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let mut key_info = Map::new();
-    for id in txn.children(&keys::jobs(), None, usize::MAX)? {
+    for id in stored_ids(txn, usize::MAX)? {
         if let Some(job) = api.find(call, txn, &id)? {
             key_info.insert(id.clone(), describe(call, &id, &job));
         }

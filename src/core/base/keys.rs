@@ -719,11 +719,14 @@ pub fn swept_restores() -> KeyPrefix {
 }
 /// The job `id`.
 pub fn job(id: &str) -> RowKey {
-    RowKey::local(jobs().path + id)
+    let [common, undos] = jobs();
+    RowKey::local(if id.starts_with(UNDO_JOB_ID) { undos.path } else { common.path } + id)
 }
-/// All jobs.
-pub fn jobs() -> KeyPrefix {
-    KeyPrefix::new(Scope::Local, "sys/job/")
+/// Begins the id of each undo job.
+pub const UNDO_JOB_ID: &str = "undo-";
+/// All jobs. Undos have a folder of their own, because release 0.2.0 can't list jobs of an unknown type.
+pub fn jobs() -> [KeyPrefix; 2] {
+    ["sys/job/", "sys/undo-job/"].map(|folder| KeyPrefix::new(Scope::Local, folder))
 }
 /// The input of the job `id`, which is deleted when the job stops.
 pub fn job_input(id: &str) -> RowKey {

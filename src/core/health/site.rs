@@ -58,7 +58,7 @@ impl HealthReporter {
 
     fn work(&self, txn: &mut Txn) -> Result<Work, EngineError> {
         let mut work = Work { is_held: self.deps.ctx.hold_warning()?.is_some(), ..Work::default() };
-        for id in txn.children(&keys::jobs(), None, ROWS_MAX)? {
+        for id in crate::jobs::stored_ids(txn, ROWS_MAX)? {
             // A job of a later release may not be readable.
             let Ok(Some(job)) = txn.get_json::<Job>(&keys::job(&id)) else { continue };
             let is_failing = job.state == JobState::Failed || job.state == JobState::Retrying && job.failures >= JOB_FAILURES_MIN;

@@ -84,8 +84,8 @@ impl JobHandles {
 impl DerivedState for JobHandles {
     fn invalidate(&self, changed: &[&RowKey]) {
         let mut state = self.state.lock();
-        let prefix = keys::jobs();
-        for id in changed.iter().filter_map(|key| key.path.strip_prefix(&prefix.path)) {
+        let folders = keys::jobs();
+        for id in changed.iter().filter_map(|key| folders.iter().find_map(|folder| key.path.strip_prefix(&folder.path))) {
             if let Some(handle) = state.handles.get(id) {
                 handle.changed.send_replace(());
             }

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde::{Deserialize, Serialize};
 
-use crate::base::author_of;
+use crate::base::{author_of, keys};
 use coffer_barrier::Author;
 use coffer_sdk::Caller;
 use coffer_types::NamespaceId;
@@ -44,7 +44,8 @@ impl JobKind {
     /// Returns the id of the job. Equal work has one id, so a repeated request joins the running job.
     pub fn job_id(&self) -> String {
         let encoded = serde_json::to_vec(self).expect("texts are JSON");
-        blake3::hash(&encoded).to_hex()[..ID_CHARS].to_owned()
+        let prefix = if self.is_undo() { keys::UNDO_JOB_ID } else { "" };
+        [prefix, &blake3::hash(&encoded).to_hex()[..ID_CHARS]].concat()
     }
 
     /// Returns the type in responses and logs.

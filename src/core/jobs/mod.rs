@@ -33,6 +33,18 @@ use handles::JobHandles;
 /// Most log entries with pages of rows that all jobs have in flight: few enough that requests don't wait for them.
 const PAGES_IN_FLIGHT_MAX: usize = 2;
 
+/// Returns the ids of the stored jobs, at most `limit` of each folder.
+///
+/// # Errors
+/// If storage cannot be read.
+pub fn stored_ids(txn: &mut Txn, limit: usize) -> Result<Vec<String>, BarrierError> {
+    let mut ids = Vec::new();
+    for folder in keys::jobs() {
+        ids.extend(txn.children(&folder, None, limit)?);
+    }
+    Ok(ids)
+}
+
 /// Submits, reads and cancels the jobs of this cluster.
 pub struct JobStore {
     ctx: Arc<NodeContext>,
@@ -52,7 +64,7 @@ impl JobStore {
     /// Creates the store without reading anything.
     pub fn new(ctx: Arc<NodeContext>, max_request_duration: Duration) -> Self {
         let handles = Arc::<JobHandles>::default();
-        ctx.caches.register("jobs", [keys::jobs().into()], &handles);
+        ctx.caches.register("jobs", keys::jobs().map(Into::into), &handles);
         // By default, servers time out after 90 seconds and clients after 60. The response that names the job must precede both.
         let wait_max = max_request_duration / 5 * 3;
         Self { ctx, handles, has_runner: AtomicBool::new(false), page_permits: Semaphore::new(PAGES_IN_FLIGHT_MAX), wait_max }
@@ -76,7 +88,7 @@ impl JobStore {
     /// If storage cannot be read.
     pub fn requested(&self, txn: &mut Txn) -> Result<Vec<Job>, BarrierError> {
         let mut jobs = Vec::new();
-        for id in txn.children(&keys::jobs(), None, usize::MAX)? {
+        for id in stored_ids(txn, usize::MAX)? {
             jobs.extend(self.get(txn, &id)?.filter(|job| !job.spec.kind.is_cleanup()));
         }
         Ok(jobs)
@@ -147,13 +159,13 @@ impl JobStore {
     pub(crate) fn take_changed_ids(&self) -> Result<BTreeSet<String>, EngineError> {
         let changed_ids = self.handles.take_changed_ids();
         let mut txn = self.ctx.begin().map_err(WriteError::from)?;
-        let Some(changed_ids) = changed_ids else { return Ok(BTreeSet::from_iter(txn.children(&keys::jobs(), None, usize::MAX)?)) };
-        let mut stored_ids = BTreeSet::new();
+        let Some(changed_ids) = changed_ids else { return Ok(BTreeSet::from_iter(stored_ids(&mut txn, usize::MAX)?)) };
+        let mut ids = BTreeSet::new();
         for id in changed_ids {
             if txn.exists(&keys::job(&id))? {
-                stored_ids.insert(id);
+                ids.insert(id);
             }
         }
-        Ok(stored_ids)
+        Ok(ids)
     }
 }

@@ -96,7 +96,7 @@ pub struct Replication {
     pub(crate) streams: ReplicationHandle,
     pub(crate) site: Arc<LocalSite>,
     peers: Arc<Peers>,
-    gate: Arc<SyncGate>,
+    pub(crate) gate: Arc<SyncGate>,
     in_sync: Arc<InSyncTracker>,
     divergence: Arc<Divergence>,
     reconciler: Arc<Reconciler>,

@@ -5,10 +5,12 @@ use serde_json::json;
 use crate::support::control_groups::{control, log_in, set_up};
 use crate::support::manual::run_commands;
 use crate::support::move_out::Api;
+use crate::support::roles::TIMEOUT;
 use crate::support::sync_replication::put_eventually;
 use crate::support::undo::{CONFIG, mark};
 use coffer_testkit::cluster::Cluster;
-use coffer_testkit::cluster::performance::{activate, start_primary, wait_until_equal};
+use coffer_testkit::cluster::performance::{activate, replication_put, start_primary, status, wait_until_equal};
+use coffer_testkit::wait_until;
 
 const SECRETS: usize = 600;
 
@@ -47,6 +49,27 @@ fn one_approval_covers_all_pages_in_a_namespace_of_a_secondary() {
         standby = secondary.standby().port
     );
     run_commands(folder.path(), &secondary, &commands);
+}
+
+#[test]
+fn a_replaced_primary_undoes_only_its_local_changes() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut first = start_primary(folder.path());
+    first.active().put_ok(CONFIG, &first.root, &json!({"retention": "72h"}));
+    let second = Cluster::start(folder.path(), "second", 1);
+    let token = activate(first.active(), &first.root, &second, "second");
+    let from = mark();
+    first.nodes[0].kill();
+    replication_put(second.active(), &token, "secondary/promote", &json!({"force": true}));
+    put_eventually(second.active(), &token, "shared/old", &json!({"v": "damaged"}));
+    let keys = first.keys.clone();
+    first.restart(0, &keys);
+    wait_until("the former primary is fenced", TIMEOUT, || !status(&first.nodes[0])["fenced_by_generation"].is_null());
+    let commands = format!(
+        "coffer undo -from={from}    # → Nothing was changed: sys/history/undo: another cluster has replaced this primary
+         coffer undo -from={from} -local"
+    );
+    run_commands(folder.path(), &first, &commands);
 }
 
 #[test]

@@ -28,6 +28,8 @@ use coffer_types::{ApiPath, Scope, Timestamp, point_in_time};
 
 type Endpoint = SystemEndpoint<HistoryApi>;
 
+const REPLACED: &str = "another cluster has replaced this primary, so its history lacks later changes. Undo at another site, or use -local";
+
 const PAGE: &[Field] = &[
     Field::new("path", Text, "Path of an object, a folder, a mount or a namespace. Required for a purge."),
     Field::new("after", Text, "The field next of the previous page. Send its from and to as well."),
@@ -258,10 +260,17 @@ fn undo(api: &HistoryApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, Engin
     if call.data().flag("job")? == Some(true) {
         return undo_job::start(api, call, txn, &selection);
     }
+    let is_shared = scopes == [Scope::Shared];
+    // A page that writes nothing would never meet the fence.
+    if is_shared && txn.reader().role().fenced_by().is_some() {
+        return Err(EngineError::invalid(REPLACED));
+    }
     let mut catalog = api.catalog(call, txn)?;
     api.history.check_time(&catalog.reader, Scope::Shared, selection.from)?;
     let mut gaps = api.gaps(call, &mut catalog, scopes, &selection)?;
     gaps.extend(api.running_jobs(call, &catalog, txn, &selection)?);
+    let doubt = api.replication.gate.primary_lease_warning().filter(|_| is_shared);
+    gaps.extend(doubt.map(|reason| format!("Another site may have later changes: {reason}.")));
     let page = UndoRun::new(catalog, &selection, &options).run_page(txn, scopes, cursor(call, UndoCursor::parse)?)?;
     Ok(Reply::json(json!({
         "from": selection.from.rfc3339(),

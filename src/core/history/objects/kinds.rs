@@ -72,6 +72,7 @@ const CORE_ROWS: &[(&str, RowKind<CoreObject>)] = &[
     ("activity/", Exempt(Derived)),
     ("history/", Exempt(Derived)),
     ("job/", Exempt(Derived)),
+    ("undo-job/", Exempt(Derived)),
     ("job-input/", Exempt(Derived)),
     ("job-result/", Exempt(Derived)),
     ("managed-key-login/", Exempt(Derived)),

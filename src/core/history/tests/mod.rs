@@ -75,7 +75,7 @@ impl Fixture {
 
     fn has_active_job(&self) -> bool {
         let mut txn = self.node.context.begin().unwrap();
-        let ids = txn.children(&keys::jobs(), None, usize::MAX).unwrap();
+        let ids = crate::jobs::stored_ids(&mut txn, usize::MAX).unwrap();
         ids.iter().any(|id| txn.get_json::<Job>(&keys::job(id)).unwrap().unwrap().state.is_active())
     }
 

@@ -35,7 +35,9 @@ impl UndoExecutor for Pipeline {
             progress.set(job.pager.done, job.pager.planned);
             let page = match self.send_page(&job, path, fields).await {
                 Ok(page) => page,
-                Err(error) if job.pager.is_planning() && !error.is_leadership_lost() => return self.abandon(id, error.to_string()).await,
+                Err(error) if job.pager.is_planning() && !error.is_leadership_lost() => {
+                    return self.abandon(id, format!("{path}: {error}")).await;
+                }
                 Err(error) if is_rejection(&error) => return Err(EngineError::Invalid(error.to_string())),
                 Err(error) => return Err(EngineError::Unavailable(error.to_string())),
             };

@@ -37,7 +37,7 @@ async fn seed_entities(test: &TestCore, count: usize) -> Vec<String> {
 
 async fn complete_jobs(test: &TestCore) {
     job_runner(test).start().await.unwrap();
-    for prefix in [identity_keys::all_pending(), keys::jobs(), KeyPrefix::new(Scope::Shared, "sys/identity/staged/")] {
+    for prefix in [identity_keys::all_pending(), keys::jobs()[0].clone(), KeyPrefix::new(Scope::Shared, "sys/identity/staged/")] {
         eventually(&prefix.path, || !test.node.context.has_rows(&prefix).unwrap()).await;
     }
     job_runner(test).stop().await;

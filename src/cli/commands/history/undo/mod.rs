@@ -15,6 +15,7 @@ use crate::invocation::Invocation;
 
 /// Most paths in the last line.
 const NAMED_MAX: usize = 10;
+const NO_CONFIGURATIONS: &str = "The server runs release 0.2.0, which has no history of configurations, accounts and second factors.";
 
 pub const COMMANDS: &[Command] = &[Command {
     name: "undo",
@@ -24,7 +25,7 @@ pub const COMMANDS: &[Command] = &[Command {
         "undo -from=14:07 -to=14:09 -accessor=ID -dry-run",
         "undo -from=-10m -path=secret/app",
         "undo -from=14:07 -mount-paths=pki=pki-restored",
-        "undo -job=5c1d7f0a93be44e1a2c8",
+        "undo -job=undo-5c1d7f0a93be44e1a2c8",
     ],
     flags: &[
         FROM,
@@ -62,6 +63,8 @@ impl Report {
         self.unchanged += number(page, "unchanged");
         self.hidden += number(page, "hidden");
         self.gaps.extend(texts(page, "gaps").map(str::to_owned));
+        // Later releases return this field.
+        self.gaps.extend(page["dry_run"].is_null().then(|| NO_CONFIGURATIONS.to_owned()));
         objects.into_iter().map(line).collect()
     }
 
@@ -84,7 +87,8 @@ impl Report {
         match (&parts[..], self.unchanged) {
             ([], 0) => "no change matches these flags".to_owned(),
             ([], _) => "all selected objects have their former state".to_owned(),
-            _ => parts.join(", "),
+            (_, 0) => parts.join(", "),
+            (_, unchanged) => format!("{}. Already in their former state: {unchanged}", parts.join(", ")),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Gets the pages of an undo from its job. Sends them itself if the server refuses the job, as during an upgrade.
+//! Gets the pages of an undo from its job. Sends them itself if the server refuses the job, as release 0.2.0 does.
 
 use std::time::Duration;
 
