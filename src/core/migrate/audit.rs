@@ -8,6 +8,8 @@ use coffer_migrate::{BackupError, MigrationReport, MountTable, Namespace, Unseal
 use coffer_types::Scope;
 
 pub(super) fn migrate(backup: &UnsealedBackup, sink: &mut SnapshotSink<'_>, report: &mut MigrationReport) -> Result<(), BackupError> {
+    // Vault keeps the salt of a disabled device.
+    backup.skip("audit/");
     for device in backup.mounts(&Namespace::ROOT, MountTable::Audit)? {
         let subject = format!("sys/audit/{}", device.path);
         let salt = backup.get(&format!("{}salt", device.rows))?;
