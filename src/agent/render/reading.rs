@@ -80,6 +80,13 @@ impl TemplateSources<'_> {
         }
     }
 
+    /// Follows links. Refuses pipes and devices, whose contents can't be compared with those of the next round.
+    fn file_to_write(&self, path: &str) -> Result<PathBuf, String> {
+        let target = coffer_cli::regular_file_at(&self.path(path)?).map_err(|error| format!("cannot write {path}: {error}"))?;
+        let target = target.ok_or_else(|| format!("cannot write {path}: it is no regular file"))?;
+        self.path(&target.to_string_lossy())
+    }
+
     fn file(&mut self, path: &str) -> Result<String, String> {
         self.secrets.reads_files = true;
         let bytes = std::fs::read(self.path(path)?).map_err(|error| format!("cannot read {path}: {error}"))?;
@@ -102,7 +109,7 @@ impl TemplateSources<'_> {
             digits => Some(u32::from_str_radix(digits, 8).ok().filter(|mode| *mode <= 0o7777).ok_or("needs a mode such as 0600")?),
         };
         let name = |name: &String| Some(name.clone()).filter(|name| !name.is_empty());
-        let path = self.path(path)?;
+        let path = self.file_to_write(path)?;
         let appends = flags.contains(&"append");
         let mut file = match self.extra_files.remove(&path) {
             Some(file) if appends => file,
@@ -206,6 +213,11 @@ mod tests {
         let outside = folder.path().join("sandbox");
         assert!(render(keystore, Some(&outside)).unwrap_err().contains("outside of the sandbox"));
         assert!(render(r#"{{ writeToFile "DIR/x" "" "" "rw" "" }}"#, None).unwrap_err().contains("0600"));
+        std::os::unix::fs::symlink(folder.path().join("log"), folder.path().join("link")).unwrap();
+        let (_, files) = render(r#"{{ "x" | writeToFile "DIR/link" "" "" "" }}"#, None).unwrap();
+        assert_eq!(Vec::from_iter(files.into_keys()), [folder.path().join("log")]);
+        nix::unistd::mkfifo(&folder.path().join("pipe"), nix::sys::stat::Mode::S_IRWXU).unwrap();
+        assert!(render(r#"{{ "x" | writeToFile "DIR/pipe" "" "" "" }}"#, None).unwrap_err().contains("no regular file"));
         // The bytes of a file are those of the output.
         std::fs::write(folder.path().join("store"), b"\xfe\xed").unwrap();
         assert_eq!(render(r#"{{ file "DIR/store" }}"#, None).unwrap().0, b"\xfe\xed");
