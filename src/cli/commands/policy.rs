@@ -187,7 +187,9 @@ fn brackets(line: &str) -> (usize, usize, usize) {
 fn spaced(line: &str) -> String {
     match line.split_once('=') {
         Some((name, value)) if name.trim().chars().all(|c| c.is_alphanumeric() || c == '_' || c == '-') && !name.trim().is_empty() => {
-            format!("{} = {}", name.trim(), value.trim())
+            // Vault aligns the signs of neighbouring lines.
+            let gap = if name.ends_with(' ') { "" } else { " " };
+            format!("{name}{gap}= {}", value.trim())
         }
         _ => line.to_owned(),
     }
@@ -196,6 +198,12 @@ fn spaced(line: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_policy_that_vault_has_formatted_stays_as_it_is() {
+        let text = "path \"a\" {\n  min_wrapping_ttl    = \"1s\"\n  required_parameters = [\"a\"]\n}\n";
+        assert_eq!(tidy(text), text);
+    }
 
     #[test]
     fn formatting_indents_and_keeps_comments() {
