@@ -81,14 +81,20 @@ fn cpu_us_per_request(clusters: &[VaultCluster; 2], method: &str, body: &Value) 
 }
 
 fn undo_all(operator: &Operator) -> anyhow::Result<()> {
-    let mut body = json!({"from": operator.call("GET", "sys/config/history", Value::Null)?["data"]["start_time"]});
-    let mut restored = 0;
+    let from = operator.call("GET", "sys/config/history", Value::Null)?["data"]["start_time"].take();
+    let id = operator.call("POST", "sys/history/undo", json!({"from": from, "job": true}))?["data"]["job_id"].take();
+    let path = format!("sys/history/undo/{}", id.as_str().unwrap_or_default());
+    let (mut number, mut restored) = (0, 0);
     loop {
-        let page = operator.call("POST", "sys/history/undo", body.clone())?["data"].take();
-        restored += page["objects"].as_array().into_iter().flatten().filter(|object| object["action"] == "restored").count();
-        let Some(next) = page["next"].as_str() else { break };
-        body["after"] = next.into();
-        body["to"] = page["to"].clone();
+        let job = operator.call("GET", &format!("{path}?page={number}"), Value::Null)?["data"].take();
+        if let Some(objects) = job["page"]["objects"].as_array() {
+            restored += objects.iter().filter(|object| object["action"] == "restored").count();
+            number += 1;
+        } else if job["state"] == "running" {
+            std::thread::sleep(std::time::Duration::from_millis(10));
+        } else {
+            break;
+        }
     }
     ensure!(restored == SECRETS, "{restored} secrets were restored");
     Ok(())
