@@ -65,11 +65,11 @@ fn a_replaced_primary_undoes_only_its_local_changes() {
     let keys = first.keys.clone();
     first.restart(0, &keys);
     wait_until("the former primary is fenced", TIMEOUT, || !status(&first.nodes[0])["fenced_by_generation"].is_null());
-    let commands = format!(
-        "coffer undo -from={from}    # → Nothing was changed: sys/history/undo: another cluster has replaced this primary
-         coffer undo -from={from} -local"
-    );
-    run_commands(folder.path(), &first, &commands);
+    let undo = |scope: &str| first.nodes[0].coffer(&["undo", &format!("-from={from}"), scope], &[("VAULT_TOKEN", &first.root)]);
+    let (code, output) = undo("-local=false");
+    assert!(code == 2 && output.contains("Nothing was changed: sys/history/undo: another cluster has replaced this primary"), "{output}");
+    let (code, output) = undo("-local");
+    assert_eq!(code, 0, "{output}");
 }
 
 #[test]
