@@ -137,10 +137,6 @@ pub(in super::super) fn write_config(call: &Call<'_>, storage: &mut Storage<'_>)
     if config.expiry.is_empty() {
         config.expiry = Config::default().expiry;
     }
-    // As in Vault, zero stands for a limit that the client has not set.
-    if call.data().get("max_crl_entries").is_some() && config.max_crl_entries == 0 {
-        config.max_crl_entries = before.max_crl_entries;
-    }
     config.check()?;
     storage.put_json(ROW, &config);
     let mut reply = Reply::fields(&config);
