@@ -7,7 +7,7 @@ use tokio::time::{sleep, timeout};
 use super::Peers;
 use crate::base::keys;
 use crate::replication::protocol::{MemberRequest, MemberResponse};
-use crate::replication::record::{MemberCredentials, NO_CREDENTIALS, RoleRecord, SecondaryRecord, own_authority};
+use crate::replication::record::{Member, MemberCredentials, NO_CREDENTIALS, RoleRecord, SecondaryRecord, own_authority};
 use coffer_barrier::Txn;
 use coffer_crypto::cert::{PeerCredentials, SECONDARY_LIFE};
 use coffer_sdk::EngineError;
@@ -15,6 +15,7 @@ use coffer_sdk::EngineError;
 /// Time that a member has to open a stream with its new certificate.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 fn fingerprint_of(identity: &PeerCredentials) -> Result<String, EngineError> {
     Ok(identity.describe().map_err(|error| EngineError::Internal(error.to_string()))?.fingerprint)
@@ -46,7 +47,7 @@ impl Peers {
     /// With a text for the operator.
     pub async fn replace_certificate_of(&self, id: &str, record: &SecondaryRecord) -> Result<(), String> {
         let member = record.member.as_ref().ok_or("it has never connected, or runs an earlier version")?;
-        let MemberResponse::Certificate(fingerprint) = self.call_member(member, MemberRequest::IssueCertificate).await? else {
+        let MemberResponse::Certificate(fingerprint) = self.call_twice(member, MemberRequest::IssueCertificate).await? else {
             return Err("its response is unexpected".to_owned());
         };
         let admitted = self.ctx.write(|txn| {
@@ -55,7 +56,7 @@ impl Peers {
             Ok(())
         });
         admitted.await.map_err(|error| error.to_string())?;
-        self.call_member(member, MemberRequest::UseCertificate(fingerprint.clone())).await?;
+        self.call_twice(member, MemberRequest::UseCertificate(fingerprint.clone())).await?;
         let has_registered = || {
             let record = self.site.begin().ok().and_then(|mut txn| SecondaryRecord::read(&mut txn, self.log, id).ok()?);
             record.and_then(|record| record.member).is_some_and(|member| member.fingerprint == fingerprint)
@@ -66,6 +67,15 @@ impl Peers {
             }
         };
         timeout(RECONNECT_TIMEOUT, registered).await.map_err(|_| "it has not connected with its new certificate".to_owned())
+    }
+
+    /// A new certificate of either site closes their connection, and the member may not have received that of the primary yet.
+    async fn call_twice(&self, member: &Member, request: MemberRequest) -> Result<MemberResponse, String> {
+        if let Ok(response) = self.call_member(member, request.clone()).await {
+            return Ok(response);
+        }
+        sleep(RETRY_DELAY).await;
+        self.call_member(member, request).await
     }
 
     /// Of a secondary: generates its next certificate, and returns the fingerprint.
