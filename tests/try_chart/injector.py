@@ -100,6 +100,8 @@ def try_options():
     release.vault("secrets", "enable", "-namespace=team", "-path=secret", "kv-v2")
     release.vault("kv", "put", "-namespace=team", "secret/app", "password=first")
     release.admit_app("-namespace=team")
+    # A tenant may not use the token of the server's pod, so the client's own token reviews the login.
+    kubectl("create", "clusterrolebinding", "app-reviews", "--clusterrole=system:auth-delegator", f"--serviceaccount={NAMESPACE}:app")
     create("Secret", "extra", stringData={"app.tpl": PASSWORD})
     brackets = PASSWORD.replace("{{", "[[").replace("}}", "]]")
     options = {"perms": "0400", "command": "/bin/sh -c 'echo >> /vault/secrets/renders'", "error_on_missing_key": True}
