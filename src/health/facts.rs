@@ -293,6 +293,10 @@ impl Site {
         self.healthy_voters().count().saturating_sub(self.quorum())
     }
 
+    pub(crate) fn active_node(&self) -> Option<&Node> {
+        self.nodes.iter().find(|node| node.state == NodeState::Active)
+    }
+
     pub(crate) fn voters(&self) -> impl Iterator<Item = &Node> {
         self.nodes.iter().filter(|node| node.is_voter)
     }

@@ -7,7 +7,7 @@ mod sites;
 
 use std::cmp::Reverse;
 
-use crate::{Finding, Kind, Node, NodeState, Set, Severity, Site};
+use crate::{Finding, Kind, Node, Set, Severity, Site};
 use coffer_types::Timestamp;
 
 const MINUTE_MS: u64 = 60_000;
@@ -54,7 +54,7 @@ impl Findings {
 
 /// Formats a command that acts on the cluster of `site`, whichever site the operator's client prefers.
 fn command_at(site: &Site, command: &str, arguments: &str) -> String {
-    let active = site.nodes.iter().find(|node| node.state == NodeState::Active && !node.api_address.is_empty());
+    let active = site.active_node().filter(|node| !node.api_address.is_empty());
     let address = active.map_or(&site.api_address, |node| &node.api_address);
     let flag = if address.is_empty() { String::new() } else { format!(" -address={address}") };
     format!("`{}`", format!("coffer {command}{flag} {arguments}").trim_end())

@@ -65,8 +65,7 @@ fn has_replaced_voters(set: &Set, primary: &Site) -> bool {
 }
 
 fn can_write(site: &Site) -> bool {
-    let active = site.nodes.iter().find(|node| node.state == NodeState::Active);
-    active.and_then(|node| node.process.as_ref()?.machine.disk_free_bytes).is_none_or(|free| free >= DISK_WRITABLE_BYTES)
+    site.active_node().and_then(|node| node.process.as_ref()?.machine.disk_free_bytes).is_none_or(|free| free >= DISK_WRITABLE_BYTES)
 }
 
 fn count_nodes(site: &Site, state: NodeState) -> usize {
@@ -75,7 +74,7 @@ fn count_nodes(site: &Site, state: NodeState) -> usize {
 
 /// Reports whether the operator's client reaches the active node of a site that the observer doesn't.
 fn is_cut_off(site: &Site) -> bool {
-    site.state == SiteState::Unreachable && count_nodes(site, NodeState::Active) > 0
+    site.state == SiteState::Unreachable && site.active_node().is_some()
 }
 
 /// Returns the message and the advice for a site that the observer doesn't reach.
