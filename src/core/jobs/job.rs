@@ -73,7 +73,7 @@ impl JobKind {
         )
     }
 
-    /// Reports whether the job sends requests in its caller's name. A rejection of one is final.
+    /// Reports whether the job is an undo, which sends requests with its caller's token.
     pub fn is_undo(&self) -> bool {
         matches!(self, Self::Undo { .. })
     }

@@ -14,10 +14,10 @@ pub(super) fn starts_undo_job(request: &AuthorizedRequest<'_>) -> bool {
     is_undo(request) && matches!(request.ctx.request.data.flag("job"), Ok(Some(true)))
 }
 
-/// Passes the approval of `request` on to the job that its handler has written to `txn`.
+/// Admits the job that the handler of `request` has written to `txn`, and stores the request's approval with it.
 ///
 /// # Errors
-/// If the token has limited uses: the job would spend them, and then nobody could read its result.
+/// If the token has limited uses: the job would spend them, and its result would be unreadable.
 pub(super) fn admit(request: &AuthorizedRequest<'_>, txn: &mut Txn) -> Result<(), EngineError> {
     if !starts_undo_job(request) {
         return Ok(());
