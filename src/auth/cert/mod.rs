@@ -100,7 +100,11 @@ const OF_ROLES: &[Field] = &[
         "PEM certificates of authorities for OCSP servers with HTTPS. Default: those of the system.",
     ),
     Field::new("ocsp_servers_override", FieldType::List, "URLs of OCSP servers. Default: those in the certificate."),
-    Field::new("ocsp_fail_open", FieldType::Flag, "Accepts the certificate if no OCSP server returns a valid response. Default: false."),
+    Field::new(
+        "ocsp_fail_open",
+        FieldType::Flag,
+        "Accepts the certificate if no OCSP server reports its status, unless a response fails verification. Default: false.",
+    ),
     Field::new("ocsp_query_all_servers", FieldType::Flag, "Requires a response from each OCSP server instead of one. Default: false."),
     Field::new("ocsp_this_update_max_age", FieldType::Duration, "Maximum age of an OCSP response, from its thisUpdate. Default: no limit."),
     Field::new("ocsp_max_retries", FieldType::Integer, "Retries of a request to an OCSP server that fails, at most 10. Default: 4."),

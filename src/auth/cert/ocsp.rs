@@ -65,6 +65,23 @@ impl OcspStatus {
     }
 }
 
+/// Reason why a certificate has no status.
+#[derive(Debug, thiserror::Error)]
+enum StatusError {
+    /// No server has reported one. A role may fail open.
+    #[error("{0}")]
+    Unavailable(String),
+    /// A response can't be verified. No role fails open: it would ignore all revocations of a responder with the wrong key.
+    #[error("{0}")]
+    Unverified(&'static str),
+}
+
+impl StatusError {
+    fn unavailable(reason: impl ToString) -> Self {
+        Self::Unavailable(reason.to_string())
+    }
+}
+
 /// Checks the revocation status if the role requires OCSP.
 pub(super) async fn check(
     engine: &Cert,
@@ -83,25 +100,26 @@ pub(super) async fn check(
     Ok(match status(engine, role, chain, now).await {
         Ok(false) => Ok(()),
         Ok(true) => Err(LoginRejection::unmet(chain, "the certificate is revoked (OCSP)")),
-        Err(_) if role.ocsp.fails_open => Ok(()),
+        Err(StatusError::Unavailable(_)) if role.ocsp.fails_open => Ok(()),
         Err(why) => Err(LoginRejection::unmet(chain, format!("no OCSP server confirmed the certificate: {why}"))),
     })
 }
 
 /// Reports whether the first certificate of `chain` is revoked.
-async fn status(engine: &Cert, role: &Role, chain: &[Vec<u8>], now: Timestamp) -> Result<bool, String> {
-    let issuer = issuer(role, chain).ok_or("the role does not contain the certificate of the issuer")?;
-    let question = question(&chain[0], &issuer).map_err(|error| error.to_string())?;
-    let key = question.to_der().map_err(|error| error.to_string())?;
+async fn status(engine: &Cert, role: &Role, chain: &[Vec<u8>], now: Timestamp) -> Result<bool, StatusError> {
+    let issuer = issuer(role, chain).ok_or_else(|| StatusError::unavailable("the role does not contain the certificate of the issuer"))?;
+    let question = question(&chain[0], &issuer).map_err(StatusError::unavailable)?;
+    let key = question.to_der().map_err(StatusError::unavailable)?;
     if let Some(kept) = engine.answers.kept.get(&key).filter(|kept| kept.until > now.secs() && kept.is_recent(role, now)) {
         return Ok(kept.is_revoked);
     }
     let servers = if role.ocsp.servers.is_empty() { servers_of(&chain[0]) } else { role.ocsp.servers.clone() };
-    let (mut failure, mut latest): (Option<String>, Option<OcspStatus>) = (None, None);
+    let (mut failure, mut latest): (Option<StatusError>, Option<OcspStatus>) = (None, None);
     for url in servers.iter().take(SERVERS_MAX) {
         match ask_one(engine, role, url, &question, &issuer, now).await {
+            Err(error @ StatusError::Unverified(_)) => return Err(error),
             // A later server may report a revocation, which also stops a role that fails open.
-            Err(why) => failure = Some(why),
+            Err(error) => failure = Some(error),
             Ok(reply) => {
                 latest = Some(reply);
                 if reply.is_revoked || !role.ocsp.asks_all {
@@ -112,7 +130,7 @@ async fn status(engine: &Cert, role: &Role, chain: &[Vec<u8>], now: Timestamp) -
     }
     let is_complete = failure.is_none() || !role.ocsp.asks_all;
     let Some(reply) = latest.filter(|reply| reply.is_revoked || is_complete) else {
-        return Err(failure.unwrap_or_else(|| "the certificate names none".to_owned()));
+        return Err(failure.unwrap_or_else(|| StatusError::unavailable("the certificate names none")));
     };
     engine.answers.kept.insert(key, reply);
     Ok(reply.is_revoked)
@@ -158,10 +176,17 @@ fn question(certificate: &[u8], issuer: &[u8]) -> der::Result<CertId> {
     })
 }
 
-async fn ask_one(engine: &Cert, role: &Role, url: &str, question: &CertId, issuer: &[u8], now: Timestamp) -> Result<OcspStatus, String> {
+async fn ask_one(
+    engine: &Cert,
+    role: &Role,
+    url: &str,
+    question: &CertId,
+    issuer: &[u8],
+    now: Timestamp,
+) -> Result<OcspStatus, StatusError> {
     let request = Request { req_cert: question.clone(), single_request_extensions: None };
     let tbs_request = TbsRequest { version: Version::V1, requestor_name: None, request_list: vec![request], request_extensions: None };
-    let body = OcspRequest { tbs_request, optional_signature: None }.to_der().map_err(|error| error.to_string())?;
+    let body = OcspRequest { tbs_request, optional_signature: None }.to_der().map_err(StatusError::unavailable)?;
     let requested = ExternalRequest {
         method: Method::POST,
         url: url.to_owned(),
@@ -175,25 +200,29 @@ async fn ask_one(engine: &Cert, role: &Role, url: &str, question: &CertId, issue
         let reply = send(engine.connector.as_ref(), requested.clone(), &trust).await?;
         if reply.status < 500 { Ok(reply) } else { Err(RestError::of(url, &reply)) }
     };
-    let reply = Backoff::new(role.ocsp.max_retries).retry(|_| true, attempt).await.map_err(|error| error.to_string())?;
-    let status = read(&reply.body, question, issuer, now).map_err(|why| format!("{url}: {why}"))?;
-    if status.is_recent(role, now) { Ok(status) } else { Err(format!("{url}: the response is older than ocsp_this_update_max_age")) }
+    let reply = Backoff::new(role.ocsp.max_retries).retry(|_| true, attempt).await.map_err(StatusError::unavailable)?;
+    let status = read(&reply.body, question, issuer, now)?;
+    if !status.is_recent(role, now) {
+        return Err(StatusError::unavailable("the response is older than ocsp_this_update_max_age"));
+    }
+    Ok(status)
 }
 
 /// Verifies a response, which the issuer or a delegated responder must have signed, and returns the status.
-fn read(body: &[u8], question: &CertId, issuer: &[u8], now: Timestamp) -> Result<OcspStatus, &'static str> {
-    let response = OcspResponse::from_der(body).map_err(|_| "the response is not OCSP")?;
+fn read(body: &[u8], question: &CertId, issuer: &[u8], now: Timestamp) -> Result<OcspStatus, StatusError> {
+    let response = OcspResponse::from_der(body).map_err(|_| StatusError::unavailable("the response is not OCSP"))?;
     let bytes = response.response_bytes.filter(|_| response.response_status == OcspResponseStatus::Successful);
-    let bytes = bytes.ok_or("the server does not know the issuer")?;
+    let bytes = bytes.ok_or_else(|| StatusError::unavailable("the server does not know the issuer"))?;
     let basic = bytes.response.as_bytes();
-    let reply = BasicOcspResponse::from_der(basic).map_err(|_| "the response cannot be parsed")?;
-    let signed = first_part(basic).map_err(|_| "the response cannot be parsed")?;
-    let (_, issuer) = X509Certificate::from_der(issuer).map_err(|_| "the issuer's certificate cannot be parsed")?;
+    let reply = BasicOcspResponse::from_der(basic).map_err(|_| StatusError::unavailable("the response cannot be parsed"))?;
+    let signed = first_part(basic).map_err(|_| StatusError::unavailable("the response cannot be parsed"))?;
+    let (_, issuer) =
+        X509Certificate::from_der(issuer).map_err(|_| StatusError::unavailable("the issuer's certificate cannot be parsed"))?;
     let appointed: Vec<Vec<u8>> = reply.certs.iter().flatten().filter_map(|certificate| certificate.to_der().ok()).collect();
     let appointed = appointed.iter().filter_map(|der| X509Certificate::from_der(der).ok()).map(|(_, read)| read);
     let mut signers = std::iter::once(issuer.clone()).chain(appointed.filter(|other| is_appointed(other, &issuer, now)));
     if !signers.any(|by| has_signed(&by, &reply.signature_algorithm, signed, reply.signature.raw_bytes())) {
-        return Err("the response is not signed by the issuer");
+        return Err(StatusError::Unverified("the response is not signed by the issuer"));
     }
     let result = reply.tbs_response_data.responses.iter().find(|result| {
         let requested = &result.cert_id;
@@ -201,16 +230,16 @@ fn read(body: &[u8], question: &CertId, issuer: &[u8], now: Timestamp) -> Result
             requested.issuer_key_hash == question.issuer_key_hash && requested.issuer_name_hash == question.issuer_name_hash;
         requested.serial_number == question.serial_number && (is_as_requested || has_sha256_of(requested, &issuer))
     });
-    let result = result.ok_or("the response is for another certificate")?;
+    let result = result.ok_or(StatusError::Unverified("the response is for another certificate"))?;
     let since = result.this_update.0.to_unix_duration().as_secs();
     let until = result.next_update.map_or(now.secs() + 1, |until| until.0.to_unix_duration().as_secs());
     if since > now.secs() + AHEAD_MAX || until <= now.secs() {
-        return Err("the response has expired or is not valid yet");
+        return Err(StatusError::unavailable("the response has expired or is not valid yet"));
     }
     match result.cert_status {
         CertStatus::Good(_) => Ok(OcspStatus { is_revoked: false, since, until }),
         CertStatus::Revoked(_) => Ok(OcspStatus { is_revoked: true, since, until }),
-        CertStatus::Unknown(_) => Err("the server does not know the certificate"),
+        CertStatus::Unknown(_) => Err(StatusError::unavailable("the server does not know the certificate")),
     }
 }
 

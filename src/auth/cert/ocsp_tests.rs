@@ -77,6 +77,7 @@ async fn a_login_requires_a_valid_ocsp_response() {
         ("unknown", Some(&root), &unknown, json!({}), false),
         ("good, says whom the issuer appointed", Some(&appointed), &good, json!({}), true),
         ("good, says another client", Some(&client), &good, json!({}), false),
+        ("signed by another client, with ocsp_fail_open", Some(&client), &revoked, json!({ "ocsp_fail_open": true }), false),
         ("nobody answers", None, &good, json!({}), false),
         ("nobody answers, which will do", None, &good, json!({ "ocsp_fail_open": true }), true),
     ] {
