@@ -77,6 +77,11 @@ impl From<CallError> for Failure {
 
 /// Creates the error for a connection problem, with the texts of Go's client for common ones.
 pub fn unreachable(method: &str, url: &str, error: &ureq::Error) -> CallError {
+    unreachable_through(None, method, url, error)
+}
+
+/// Like [`unreachable()`], for a connection that may lead to a proxy.
+pub fn unreachable_through(proxy: Option<&ureq::Proxy>, method: &str, url: &str, error: &ureq::Error) -> CallError {
     let verb = match method {
         "GET" => "Get",
         "PUT" => "Put",
@@ -86,13 +91,17 @@ pub fn unreachable(method: &str, url: &str, error: &ureq::Error) -> CallError {
         other => other,
     };
     let host = route::host_and_port(url);
+    let (dial_failed, dialed) = match proxy {
+        Some(proxy) => (format!("proxyconnect tcp: {DIAL_FAILED}"), format!("{}:{}", proxy.host(), proxy.port())),
+        None => (DIAL_FAILED.to_owned(), host.clone()),
+    };
     let reason = match error {
         ureq::Error::Io(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
-            format!("{DIAL_FAILED} {host}: connect: connection refused")
+            format!("{dial_failed} {dialed}: connect: connection refused")
         }
         ureq::Error::Io(error) if error.to_string().starts_with(socket::DIAL_FAILED) => error.to_string(),
         ureq::Error::HostNotFound => {
-            format!("{DIAL_FAILED}: lookup {}: no such host", host.rsplit_once(':').map_or(host.as_str(), |(name, _)| name))
+            format!("{dial_failed}: lookup {}: no such host", dialed.rsplit_once(':').map_or(dialed.as_str(), |(name, _)| name))
         }
         ureq::Error::Timeout(_) => "context deadline exceeded (the request may still be running at the server)".to_owned(),
         ureq::Error::Rustls(rustls::Error::InvalidMessage(_)) | ureq::Error::Rustls(rustls::Error::InappropriateMessage { .. }) => {

@@ -14,7 +14,7 @@ use ureq::http::{Request, Uri};
 use ureq::{Agent, Body, SendBody};
 
 use super::call::{ApiCall, ApiResponse, ProxiedResponse};
-use super::call_error::{CallError, unreachable};
+use super::call_error::{CallError, unreachable, unreachable_through};
 use super::config::Connection;
 use super::explain::{self, OutputOnly};
 use super::failure::Failure;
@@ -387,7 +387,7 @@ impl Client {
             if let Some(token) = &self.token {
                 request = request.header("X-Vault-Token", token.expose());
             }
-            let response = send(&agent, request).map_err(|error| unreachable(method, &target, &error))?;
+            let response = send(&agent, request).map_err(|error| unreachable_through(agent.config().proxy(), method, &target, &error))?;
             let is_redirect = matches!(response.status().as_u16(), 301 | 302 | 307 | 308);
             let next = response.headers().get("location").and_then(|value| value.to_str().ok()).map(str::to_owned);
             match next {

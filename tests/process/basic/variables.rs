@@ -24,6 +24,7 @@ const VARIABLES: &[(&str, &str, &str, &str)] = &[
     ("HEADERS", r#"{"gate": 1}"#, READ, "VAULT_HEADERS must be"),
     ("HEADERS", r#"{"X-Vault-A": "c"}"#, READ, "for internal usage only"),
     ("HTTP_PROXY", "not a proxy", "status", "VAULT_HTTP_PROXY"),
+    ("HTTP_PROXY", "http://127.0.0.1:0", "status", "proxyconnect tcp: dial tcp 127.0.0.1:0"),
     ("LDAP_PASSWORD", "given", "login -method=ldap username=a", "auth/ldap/login/a"),
     ("MAX_RETRIES", "many", READ, "VAULT_MAX_RETRIES"),
     ("MFA", "a:b", READ, "X-Vault-MFA: a:b"),
