@@ -6,6 +6,13 @@ use std::time::Duration;
 /// are one batch.
 pub const REPORT_BYTES_MAX: usize = BATCH_BYTES_MAX / 8;
 
+/// Fewest voters of an automatic failover: with fewer, the loss of one leaves no majority.
+pub const FAILOVER_VOTERS_MIN: usize = 3;
+
+/// Free disk space below which a node refuses writes, in bytes. RocksDB has up to 72 MiB in memory (`storage::rocks::options`), and merges
+/// files.
+pub const DISK_RESERVE_BYTES: u64 = 128 * 1024 * 1024;
+
 /// Longest API path, in bytes. Longer names do not fit a log line, and every name becomes part of a key.
 pub const API_PATH_BYTES_MAX: usize = 4096;
 

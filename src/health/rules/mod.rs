@@ -13,8 +13,6 @@ use coffer_types::Timestamp;
 const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;
 const DAY_MS: u64 = 24 * HOUR_MS;
-/// The free space below which a node rejects writes.
-const DISK_WRITABLE_BYTES: u64 = 128 << 20;
 /// Above this difference of clocks, tokens and leases expire at noticeably different times.
 const CLOCK_SKEW_MAX_MS: u64 = 10_000;
 

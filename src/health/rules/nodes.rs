@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::{DAY_MS, DISK_WRITABLE_BYTES, Findings, SYNCHRONIZE_CLOCKS, Subject, clock_skew, command_at, expiry};
+use super::{DAY_MS, Findings, SYNCHRONIZE_CLOCKS, Subject, clock_skew, command_at, expiry};
 use crate::Severity::{Critical, Notice, Warning};
 use crate::{Kind, Node, NodeState, Process, Set, Site, SiteState};
+use coffer_types::limits::DISK_RESERVE_BYTES;
 
 const DISK_LOW_BYTES: u64 = 1 << 30;
-const DISK_FULL_BYTES: u64 = 2 * DISK_WRITABLE_BYTES;
+const DISK_FULL_BYTES: u64 = 2 * DISK_RESERVE_BYTES;
 const CERTIFICATE_MARGIN_MS: u64 = 7 * DAY_MS;
 
 pub(super) fn check(set: &Set, findings: &mut Findings) {

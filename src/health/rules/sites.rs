@@ -1,17 +1,15 @@
 //! Rules for replication between sites, and for the work of each site.
 
-use super::{
-    DAY_MS, DISK_WRITABLE_BYTES, Findings, MINUTE_MS, SYNCHRONIZE_CLOCKS, Subject, clock_skew, command_at, expiry, roughly, wall_time,
-};
+use super::{DAY_MS, Findings, MINUTE_MS, SYNCHRONIZE_CLOCKS, Subject, clock_skew, command_at, expiry, roughly, wall_time};
 use crate::Severity::{Critical, Notice, Warning};
 use crate::{Kind, NodeState, Set, Site, SiteState, Takeover, TakeoverCause};
+use coffer_types::limits::{DISK_RESERVE_BYTES, FAILOVER_VOTERS_MIN};
 
 const LAG_MAX_MS: u64 = MINUTE_MS;
 /// Time for which a failover is shown after the former primary has returned.
 const FAILOVER_SHOWN_MS: u64 = 7 * DAY_MS;
 const DR_TOKEN_MARGIN_MS: u64 = 14 * DAY_MS;
 const ISSUER_MARGIN_MS: u64 = 30 * DAY_MS;
-const VOTERS_MIN: usize = 3;
 const REPAIR_NETWORK: &str = "Repair the network between the cluster ports of the sites.";
 
 pub(super) fn check(set: &Set, findings: &mut Findings) {
@@ -40,8 +38,10 @@ pub(super) fn check(set: &Set, findings: &mut Findings) {
 
 fn advice_for_failover(set: &Set) -> String {
     let voters = set.sites.iter().map(|site| site.failover_voters.len()).max().unwrap_or(0);
-    if (1..VOTERS_MIN).contains(&voters) {
-        return format!("The set has {voters} voters, and needs {VOTERS_MIN}: add a site with `coffer site invite`, or a witness.");
+    if (1..FAILOVER_VOTERS_MIN).contains(&voters) {
+        return format!(
+            "The set has {voters} voters, and needs {FAILOVER_VOTERS_MIN}: add a site with `coffer site invite`, or a witness."
+        );
     }
     if set.primary().is_some_and(|primary| has_replaced_voters(set, primary)) {
         return "Most voters were replaced. Start the group again: `coffer write sys/replication/config auto_failover=false`, then \
@@ -65,7 +65,7 @@ fn has_replaced_voters(set: &Set, primary: &Site) -> bool {
 }
 
 fn can_write(site: &Site) -> bool {
-    site.active_node().and_then(|node| node.process.as_ref()?.machine.disk_free_bytes).is_none_or(|free| free >= DISK_WRITABLE_BYTES)
+    site.active_node().and_then(|node| node.process.as_ref()?.machine.disk_free_bytes).is_none_or(|free| free >= DISK_RESERVE_BYTES)
 }
 
 fn count_nodes(site: &Site, state: NodeState) -> usize {

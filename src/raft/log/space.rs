@@ -17,9 +17,8 @@ use super::disk::{DiskUsage, LogFileSystem};
 use crate::CommitError;
 use crate::metrics;
 use coffer_pool::run_blocking;
+use coffer_types::limits::DISK_RESERVE_BYTES;
 
-/// Free space, in bytes, below which writes are refused. RocksDB has up to 72 MiB in memory (`storage::rocks::options`), and merges files.
-const RESERVE_BYTES: u64 = 128 * 1024 * 1024;
 /// Divisor of the disk size: on a small disk, a quarter is reserved.
 const RESERVE_PART: u64 = 4;
 /// The log's writer measures as well, as the log grows.
@@ -44,7 +43,7 @@ pub struct DiskSpace {
 
 /// Reports whether writes are refused with this much space. To accept them again, the free space must exceed the reserve by a quarter.
 fn is_low(usage: DiskUsage, was_low: bool) -> bool {
-    let reserve = RESERVE_BYTES.min(usage.total / RESERVE_PART);
+    let reserve = DISK_RESERVE_BYTES.min(usage.total / RESERVE_PART);
     usage.free < if was_low { reserve + reserve / 4 } else { reserve }
 }
 

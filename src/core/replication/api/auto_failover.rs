@@ -6,7 +6,6 @@ use std::time::Duration;
 use serde_json::{Map, Value, json};
 use tokio::time::timeout;
 
-use crate::replication::auto_failover::VOTERS_MIN;
 use crate::replication::record::{FailoverSettings, ReplicationConfig, complete_members, members, own_identity};
 use crate::replication::site::cannot;
 use crate::replication::{Replication, dry_run};
@@ -14,6 +13,7 @@ use coffer_crypto::entropy::random_uuid;
 use coffer_failover::{Group, GroupConfig, JoinToken};
 use coffer_sdk::{Call, EngineError};
 use coffer_sites::Durability;
+use coffer_types::limits::FAILOVER_VOTERS_MIN;
 use coffer_types::{Feature, go_duration, object};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -100,9 +100,9 @@ impl Replication {
             self.ctx.require_feature(Feature::ReplicationConfig).await?;
         }
         let voters = self.supervisor.collect_voters(settings).await?;
-        if voters.len() < VOTERS_MIN {
+        if voters.len() < FAILOVER_VOTERS_MIN {
             return Err(cannot(&format!(
-                "automatic failover needs {VOTERS_MIN} voters, and this set would have {}: without a majority, a lost site looks like a \
+                "automatic failover needs {FAILOVER_VOTERS_MIN} voters, and this set would have {}: without a majority, a lost site looks like a \
                  broken link. Activate another site, or start `coffer witness` and pass its join token as witness",
                 voters.len().max(1)
             )));

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::replication::Replication;
-use crate::replication::auto_failover::VOTERS_MIN;
 use crate::replication::record::{Member, ReplicationConfig, members};
 use coffer_barrier::Txn;
 use coffer_failover::Voter;
@@ -12,6 +11,7 @@ use coffer_sdk::{Call, EngineError};
 use coffer_sites::VoterId;
 use coffer_state_machine::WalLog;
 use coffer_types::Scope;
+use coffer_types::limits::FAILOVER_VOTERS_MIN;
 
 const LAST_MEMBER: &str = "is the only secondary of its type that confirms writes. Without it, writes are refused or unprotected, and its \
                            promotion would lose them without a warning.";
@@ -79,9 +79,9 @@ impl Replication {
         // A filtered site votes once it is needed.
         remaining.extend(sites.values().map(|other| &other.site.cluster_id));
         remaining.remove(&member.site.cluster_id);
-        Ok((remaining.len() < VOTERS_MIN).then(|| {
+        Ok((remaining.len() < FAILOVER_VOTERS_MIN).then(|| {
             format!(
-                "Automatic failover needs {VOTERS_MIN} voters, and this set has {} left. No site can take over, and the primary refuses writes \
+                "Automatic failover needs {FAILOVER_VOTERS_MIN} voters, and this set has {} left. No site can take over, and the primary refuses writes \
                  while another voter is away. Activate a site, add a witness, or set auto_failover=false at sys/replication/config.",
                 remaining.len()
             )

@@ -22,7 +22,6 @@ mod voters;
 use std::sync::Arc;
 
 pub use service::AutoFailoverService;
-pub use voters::VOTERS_MIN;
 
 use crate::base::NodeContext;
 use crate::replication::controller::Controller;

@@ -11,10 +11,8 @@ use coffer_crypto::cert::PeerCredentials;
 use coffer_failover::{GroupConfig, Voter, Voters, configure_witness};
 use coffer_sdk::EngineError;
 use coffer_state_machine::WalLog;
-use coffer_types::limits::SECONDARIES_MAX;
+use coffer_types::limits::{FAILOVER_VOTERS_MIN, SECONDARIES_MAX};
 
-/// With fewer voters, the loss of one leaves no majority.
-pub const VOTERS_MIN: usize = 3;
 const INTERVAL: Duration = Duration::from_secs(3);
 
 /// Adds the cluster of `entry`. One that is a member of both types keeps its first name.
@@ -48,7 +46,7 @@ impl Supervisor {
         self.own_clusters()?.into_iter().for_each(|cluster| add_voter(&mut voters, &own_id, cluster));
         let mut members = Vec::from_iter(members(&mut txn, self.performance.log)?);
         members.sort_by_key(|(id, _)| !complete.contains(id));
-        members.truncate(complete.len().max(VOTERS_MIN.saturating_sub(voters.len())));
+        members.truncate(complete.len().max(FAILOVER_VOTERS_MIN.saturating_sub(voters.len())));
         let responses =
             join_all(members.iter().map(|(_, member)| self.performance.peers.call_member(member, MemberRequest::Clusters))).await;
         for ((id, _), response) in members.iter().zip(responses) {
