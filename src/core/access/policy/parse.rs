@@ -80,6 +80,9 @@ impl Policy {
                     rule.pattern
                 ));
             }
+            if rule.capabilities.has(Capability::Recover) && !rule.capabilities.has(Capability::Update) {
+                warnings.push(format!("path {:?}: recover alone allows no recovery from a snapshot. Add read and update", rule.pattern));
+            }
         }
         warnings.extend(self.find_denied_conditions());
         warnings.extend(self.find_overridden_control_groups());
@@ -297,6 +300,8 @@ mod tests {
         assert_eq!(warnings(r#"path "a/{{identity.entity.name}}" { capabilities = ["read"] }"#), [""; 0]);
         let mistyped = warnings(r#"path "a/{{identity.entity.nmae}}" { capabilities = ["read"] }"#);
         assert!(mistyped.len() == 1 && mistyped[0].starts_with(r#"path "a/{{identity.entity.nmae}}" never applies"#), "{mistyped:?}");
+        assert_eq!(warnings(r#"path "a" { capabilities = ["read", "update", "recover"] }"#), [""; 0]);
+        assert!(warnings(r#"path "a" { capabilities = ["recover"] }"#)[0].contains("Add read and update"));
         let idle = warnings(r#"path "a" { capabilities = ["read"] mfa_methods = ["m"] control_group = {} }"#);
         assert!(idle.len() == 2 && idle[0].contains("mfa_methods is not supported"), "{idle:?}");
     }
