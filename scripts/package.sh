@@ -13,7 +13,10 @@ else
   [ -n "${COFFER_NO_BUILD:-}" ] || scripts/build.sh --profile "$profile"
   built=$CARGO_TARGET_DIR/${profile/#dev/debug}/coffer
 fi
-version=$(cargo pkgid --offline); version=${version##*[#@]}
+# A release has only its number. Other builds add their commit, and sort before it: 0.3.0~dev+17148a5.
+read -r _ version _ < <("$built" version)
+version=${version#v}
+if [[ $version == *-dev* ]]; then version=${version/-dev/\~dev}; else version=${version%+*}; fi
 # For reproducible builds.
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct 2>/dev/null || date +%s)
 export SOURCE_DATE_EPOCH

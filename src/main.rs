@@ -19,7 +19,8 @@ fn use_small_pages() {
 
 fn main() -> ExitCode {
     coffer::server::keep_freed_memory();
-    coffer_types::set_commit(env!("COFFER_COMMIT"));
+    let commit_time = env!("COFFER_COMMIT_TIME").parse().ok().map(coffer_types::Timestamp::from_secs);
+    coffer_types::set_build(env!("COFFER_RELEASE"), commit_time);
     let mut args = Vec::new();
     for (at, arg) in std::env::args_os().enumerate() {
         let Ok(arg) = arg.into_string() else {

@@ -24,7 +24,7 @@ const EXIT_STATUS: &[(&str, &str)] = &[
 
 /// Returns the manual page of `program`.
 pub fn page(program: &str) -> String {
-    let version = env!("CARGO_PKG_VERSION");
+    let version = coffer_types::release();
     let mut page = format!(".TH {} 1 \"\" \"Coffer {version}\" \"User Commands\"\n.nh\n", program.to_uppercase());
     page.push_str(&format!(".SH NAME\n{program} \\- a clustered, encrypted secrets store that speaks the Vault API\n"));
     page.push_str(&format!(".SH SYNOPSIS\n.B {program}\n<command> [options] [arguments]\n"));

@@ -51,4 +51,4 @@ pub use position::{Generation, HistoryHash, Index, Position, Revision, Term, Wal
 pub use secret::Secret;
 pub use time::{Clock, SystemClock, Timestamp, Ttl, TtlError, go_duration};
 pub use url_credentials::{split_credentials, without_credentials};
-pub use version::{API_VERSION, BUILD_DATE, ENTERPRISE_API_VERSION, MISSING_FEATURE, release, set_commit};
+pub use version::{API_VERSION, ENTERPRISE_API_VERSION, MISSING_FEATURE, build_date, is_release, release, set_build};

@@ -2,6 +2,8 @@
 
 use std::sync::OnceLock;
 
+use crate::Timestamp;
+
 /// The version of the Vault API that clients receive. They choose features by it.
 pub const API_VERSION: &str = "2.0.1";
 
@@ -11,20 +13,29 @@ pub const ENTERPRISE_API_VERSION: &str = "2.0.1+ent";
 /// Begins the explanation in a 404 for a feature of Vault Enterprise, which is no missing object.
 pub const MISSING_FEATURE: &str = "Unlike Vault Enterprise, Coffer has no";
 
-/// The build date that clients receive.
-pub const BUILD_DATE: &str = "2026-01-01T00:00:00Z";
-
-const RELEASE_NUMBER: &str = env!("CARGO_PKG_VERSION");
-static RELEASE: OnceLock<String> = OnceLock::new();
-
-/// Returns Coffer's version, with the commit as build metadata if it is known: `0.2.0+17148a5`.
-pub fn release() -> &'static str {
-    RELEASE.get().map_or(RELEASE_NUMBER, String::as_str)
+struct Build {
+    release: &'static str,
+    date: String,
 }
 
-/// Adds the commit to [`release`]. As a constant of this crate, it would make each commit rebuild the workspace.
-pub fn set_commit(commit: &str) {
-    if !commit.is_empty() {
-        RELEASE.get_or_init(|| format!("{RELEASE_NUMBER}+{commit}"));
-    }
+static BUILD: OnceLock<Build> = OnceLock::new();
+
+/// Returns Coffer's version with its commit: `0.3.0+17148a5` for a release, and `0.3.0-dev+17148a5` for any other build.
+pub fn release() -> &'static str {
+    BUILD.get().map_or(concat!(env!("CARGO_PKG_VERSION"), "-dev"), |build| build.release)
+}
+
+/// Reports whether this build is a release.
+pub fn is_release() -> bool {
+    !release().contains("-dev")
+}
+
+/// Returns the time of the commit, which keeps builds reproducible. Empty if the commit is unknown.
+pub fn build_date() -> &'static str {
+    BUILD.get().map_or("", |build| &build.date)
+}
+
+/// Sets the values of [`release`] and [`build_date`]. As constants of this crate, they would make each commit rebuild the workspace.
+pub fn set_build(release: &'static str, commit_time: Option<Timestamp>) {
+    BUILD.get_or_init(|| Build { release, date: commit_time.map(Timestamp::rfc3339).unwrap_or_default() });
 }

@@ -6,7 +6,7 @@ use crate::failure::{Failure, Outcome};
 use crate::invocation::{Invocation, keys_of};
 use crate::output::{table, value::go_text};
 use crate::token_file;
-use coffer_types::{API_VERSION, BUILD_DATE};
+use coffer_types::API_VERSION;
 
 pub const COMMANDS: &[Command] = &[
     Command {
@@ -41,9 +41,10 @@ pub const COMMANDS: &[Command] = &[
 /// Returns the output of `-version`. Called as `vault`, the program uses the format that scripts parse.
 pub fn version_text(program: &str) -> String {
     if program == "vault" {
-        format!("Vault v{API_VERSION} (coffer {}), built {BUILD_DATE}", coffer_types::release())
+        format!("Vault v{API_VERSION} (coffer {}), built {}", coffer_types::release(), coffer_types::build_date())
     } else {
-        format!("Coffer v{} (commands and API of Vault {API_VERSION})", coffer_types::release())
+        let remark = if coffer_types::is_release() { "" } else { ", not a release" };
+        format!("Coffer v{} (commands and API of Vault {API_VERSION}){remark}", coffer_types::release())
     }
 }
 

@@ -10,7 +10,7 @@ use coffer_pool::run_blocking;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, HandlerFuture, Reply, WriteScope};
 use coffer_telemetry as telemetry;
-use coffer_types::{API_VERSION, BUILD_DATE};
+use coffer_types::{API_VERSION, build_date};
 
 /// `sys/version-history`, `sys/host-info`, `sys/loggers`.
 pub struct ServerInfoApi;
@@ -87,7 +87,7 @@ impl SystemApi for ServerInfoApi {
 }
 
 fn versions() -> Reply {
-    let info = json!({ API_VERSION: { "previous_version": null, "timestamp_installed": null, "build_date": BUILD_DATE } });
+    let info = json!({ API_VERSION: { "previous_version": null, "timestamp_installed": null, "build_date": build_date() } });
     Reply::json(json!({ "keys": [API_VERSION], "key_info": info }))
 }
 

@@ -47,7 +47,7 @@ impl<'o> SnapshotSink<'o> {
         let (term, _) = keys.keyring.active_key();
         let (writer, head) = Writer::begin(SnapshotMetadata {
             id: format!("moved-in-{}", now.0),
-            coffer_version: env!("CARGO_PKG_VERSION").to_owned(),
+            coffer_version: coffer_types::release().to_owned(),
             cluster_id: random_uuid(entropy.as_ref()),
             created: now.rfc3339(),
             key_uses: vec![(term.0, values)],

@@ -107,7 +107,7 @@ impl Snapshots {
             id: format!("coffer-{term}-{index}-{}", now.0),
             index: index.0,
             term: term.0,
-            coffer_version: env!("CARGO_PKG_VERSION").to_owned(),
+            coffer_version: coffer_types::release().to_owned(),
             cluster_id: cluster.id,
             cluster_name: cluster.name,
             created: now.rfc3339(),

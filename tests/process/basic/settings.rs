@@ -102,7 +102,7 @@ fn report_enterprise_selects_the_suffix_of_the_version() {
 fn version_status_and_topology_name_the_release_and_its_commit() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = performance::start_primary(folder.path());
-    let release = concat!(env!("CARGO_PKG_VERSION"), "+", env!("COFFER_COMMIT")).trim_end_matches('+');
+    let release = env!("COFFER_RELEASE");
     for command in [&["version"][..], &["status"], &["replication", "topology"]] {
         let (code, output) = cluster.active().coffer(command, &[("VAULT_TOKEN", &cluster.root)]);
         assert!(code == 0 && output.contains(release), "{output}");

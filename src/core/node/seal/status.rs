@@ -6,7 +6,7 @@ use super::first_shares::NO_SHARES;
 use super::unsealer::SHAMIR;
 use super::{Seal, SealError, SelfInitStatus};
 use crate::base::cluster_identity::ClusterIdentity;
-use coffer_types::{BUILD_DATE, Timestamp};
+use coffer_types::Timestamp;
 
 /// Seal status of this node. Every node serves it, sealed or not.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -108,7 +108,7 @@ impl Seal {
             nonce,
             version: self.ctx.api_version,
             coffer_release: coffer_types::release(),
-            build_date: BUILD_DATE,
+            build_date: coffer_types::build_date(),
             migration: self.migration()?.is_some(),
             cluster_name: cluster.as_ref().map(|cluster| cluster.name.clone()),
             cluster_id: cluster.map(|cluster| cluster.id),
