@@ -23,7 +23,7 @@ unexport SUITE
 MAKEFLAGS += --no-print-directory
 
 .DEFAULT_GOAL := help
-.PHONY: demo dev test release quick fmt check lint docs proto screenshots test-all clients surface walks transcripts upgrade-test fuzz mutants slow-disk smoke sim failpoints jepsen bench cold-build package stop help setup
+.PHONY: demo dev test release quick fmt check lint docs proto screenshots test-all clients surface walks transcripts upgrade-test fuzz mutants slow-disk smoke sim failpoints jepsen trial bench cold-build package stop help setup
 
 ##@ Start here
 
@@ -132,9 +132,12 @@ jepsen: setup ## Inject faults into real clusters and check their histories, as 
 	@scripts/build.sh --workspace --exclude coffer-fuzz --bins
 	@$(CARGO_TARGET_DIR)/debug/jepsen $(ARGS)
 
+trial: release ## Upgrade nine distant nodes from 73e40c8 under load, then break them for an hour, as root (ARGS="--minutes 10")
+	@released=$$(scripts/released.sh 73e40c8) && $(MAKE) jepsen ARGS="trial --from $$released --coffer $(CARGO_TARGET_DIR)/release/coffer $(ARGS)"
+
 ##@ Measure and ship
 
-bench: setup ## Run the benchmarks against Vault, OpenBao and etcd (ARGS="--only kv-write --quick", --help)
+bench: setup ## Run the benchmarks against Vault, OpenBao and etcd (ARGS="--only kv-write --quick", --publish, --help)
 	@scripts/peers.sh
 	cargo bench --bench scoreboard -- $(ARGS)
 

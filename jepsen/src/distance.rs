@@ -12,7 +12,6 @@ use crate::nemesis::network::Network;
 use crate::world::cluster::{Cluster, LONG};
 use crate::world::replicate::{self, until};
 use crate::world::rule::Rule;
-use crate::world::topo::Topology;
 use crate::world::{Options, World};
 
 const MOUNT: &str = "distance";
@@ -23,8 +22,8 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A primary with its secondaries, each on a line with the same rule.
 pub struct DistantSet {
-    world: Arc<World>,
-    network: Network,
+    pub(crate) world: Arc<World>,
+    pub(crate) network: Network,
     line: Rule,
 }
 
@@ -44,19 +43,8 @@ impl DistantSet {
     ///
     /// # Errors
     /// If this machine lacks a feature.
-    pub fn new(folder: &Path, program: &Path, topology: Topology, line: Rule, has_balancers: bool) -> Result<Self, String> {
-        let options = Options {
-            program: program.to_owned(),
-            topology,
-            disk_mib: None,
-            has_bad_disks: false,
-            has_stoppable_clocks: false,
-            has_balancers,
-            storage: String::new(),
-            stanzas: String::new(),
-            env: Vec::new(),
-        };
-        let world = Arc::new(World::new(folder, &options, &Rng::new(0))?);
+    pub fn new(folder: &Path, options: &Options, line: Rule) -> Result<Self, String> {
+        let world = Arc::new(World::new(folder, options, &Rng::new(0))?);
         let set = Self { network: Network::new(world.clone()), world, line };
         set.network.install(set.lines().flat_map(|(from, to)| set.world.line(from, to, &set.line)).collect());
         Ok(set)
@@ -82,7 +70,7 @@ impl DistantSet {
     }
 
     /// Starts the set with the three settings of the README.
-    fn start_strict(&self) -> Result<(), String> {
+    pub(crate) fn start_strict(&self) -> Result<(), String> {
         self.world.bring_up()?;
         self.primary().must(&format!("sys/mounts/{MOUNT}"), &json!({ "type": "kv" }))?;
         let settings = json!({ "durability": "sync-strict", "auto_failover": true, "portable": true });
@@ -91,10 +79,14 @@ impl DistantSet {
         self.wait_until_ready()
     }
 
-    fn wait_until_ready(&self) -> Result<(), String> {
-        let is_ready = |site: &Cluster| site.replication()["auto_failover"]["ready"] == true;
-        let follows = |site: &Cluster| site.replication()["state"] == "stream-wals";
-        until("all sites are ready", LONG, || self.world.clusters.iter().all(is_ready) && self.secondaries().iter().all(follows))
+    pub(crate) fn wait_until_ready(&self) -> Result<(), String> {
+        let mut statuses = Vec::new();
+        let waited = until("all sites are ready", LONG, || {
+            statuses = Vec::from_iter(self.world.clusters.iter().map(Cluster::replication));
+            let streaming = statuses.iter().filter(|status| status["state"] == "stream-wals").count();
+            streaming == self.secondaries().len() && statuses.iter().all(|status| status["auto_failover"]["ready"] == true)
+        });
+        waited.map_err(|error| format!("{error}: {}", Value::from(statuses)))
     }
 
     /// Writes `count` secrets that don't compress. Returns their size.

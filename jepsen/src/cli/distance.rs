@@ -8,7 +8,7 @@ use clap::{Args, ValueEnum};
 use super::run::Program;
 use crate::distance::{DistantSet, Transfer};
 use crate::world::rule::{CERTAIN, Rule};
-use crate::world::{netns, process, stop};
+use crate::world::{Options, process};
 
 const SECRETS_DEFAULT: usize = 150;
 
@@ -89,13 +89,7 @@ impl Distance {
             return Err("--secrets applies only to copy, catch-up and saturate".to_owned());
         }
         let program = self.program.find()?;
-        if self.out.join("nodes").exists() {
-            return Err(format!("{} holds a run already", self.out.display()));
-        }
-        let created = std::fs::create_dir_all(&self.out).and_then(|()| self.out.canonicalize());
-        let folder = created.map_err(|error| format!("{}: {error}", self.out.display()))?;
-        netns::leave_the_world()?;
-        stop::take_along(&folder, i32::from(super::BAD_INPUT))?;
+        let folder = super::enter_folder(&self.out)?;
         let topology = match self.scenario {
             Scenario::Failover | Scenario::SilentFailover | Scenario::Idle => "P3+S3+S3",
             Scenario::Saturate => "P1+S1+S1",
@@ -103,7 +97,7 @@ impl Distance {
         };
         let line =
             Rule { delay_us: self.round_trip * 500, loss: self.loss * (CERTAIN / 1000), rate: self.bytes_per_second(), ..Rule::default() };
-        DistantSet::new(&folder, &program, topology.parse()?, line, self.balancers)
+        DistantSet::new(&folder, &Options { has_balancers: self.balancers, ..Options::new(&program, topology.parse()?) }, line)
     }
 
     fn measure(&self, set: &DistantSet) -> Result<String, String> {

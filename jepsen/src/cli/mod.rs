@@ -19,10 +19,14 @@ mod run;
 mod shrink;
 mod soak;
 mod subject;
+mod trial;
 
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
+
+use crate::world::{netns, stop};
 
 /// Exit code without a verdict: invalid arguments or files.
 pub const BAD_INPUT: u8 = 3;
@@ -51,6 +55,7 @@ enum Command {
     Run(run::Run),
     Soak(soak::Soak),
     Shrink(shrink::Shrink),
+    Trial(trial::TrialArgs),
 }
 
 /// Runs the command in the arguments.
@@ -76,5 +81,18 @@ pub fn main() -> ExitCode {
         Command::Run(command) => command.run(),
         Command::Soak(command) => command.run(),
         Command::Shrink(command) => command.run(),
+        Command::Trial(command) => command.run(),
     }
+}
+
+/// Creates the folder of a new run, and leaves the machine's network. From then on, a signal ends the run's processes.
+fn enter_folder(out: &Path) -> Result<PathBuf, String> {
+    if out.join("nodes").exists() {
+        return Err(format!("{} holds a run already", out.display()));
+    }
+    let created = std::fs::create_dir_all(out).and_then(|()| out.canonicalize());
+    let folder = created.map_err(|error| format!("{}: {error}", out.display()))?;
+    netns::leave_the_world()?;
+    stop::take_along(&folder, i32::from(BAD_INPUT))?;
+    Ok(folder)
 }

@@ -11,7 +11,6 @@ use crate::operators::script::Script;
 use crate::operators::search::ACTIONS_LINE;
 use crate::operators::{self, Outcome};
 use crate::sites::RealSites;
-use crate::world::{netns, stop};
 
 /// Runs random actions of operators and faults on three to five sites, and checks the promises between them.
 #[derive(Debug, Args)]
@@ -51,13 +50,7 @@ impl Operators {
         let (program, mut script) = (self.program.find()?, Script::of(self.seed.unwrap_or_else(rand_seed)));
         script.steps.retain(|step| self.steps.as_ref().is_none_or(|steps| steps.contains(&step.number)));
         let folder = self.out.unwrap_or_else(|| PathBuf::from("jepsen-runs").join(format!("operators-{}", script.seed)));
-        if folder.join("nodes").exists() {
-            return Err(format!("{} holds a run already", folder.display()));
-        }
-        let created = std::fs::create_dir_all(&folder).and_then(|()| folder.canonicalize());
-        let folder = created.map_err(|error| format!("{}: {error}", folder.display()))?;
-        netns::leave_the_world()?;
-        stop::take_along(&folder, i32::from(super::BAD_INPUT))?;
+        let folder = super::enter_folder(&folder)?;
         println!("seed {}: {:?} in {}", script.seed, script.sites, folder.display());
         let sites = Arc::new(RealSites::new(&folder, &program, &script)?);
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_time().build().map_err(|error| error.to_string())?;

@@ -1,6 +1,6 @@
 //! Real processes for the random operators (`operators`). Everything is observed through the API, so the oracle can't inspect rows.
 
-mod broker;
+pub(crate) mod broker;
 mod seals;
 mod status;
 

@@ -67,7 +67,8 @@ fn unique(actor: &Actor<'_>, begun: u64) -> i64 {
     i64::try_from(begun * 1000 + actor.slot as u64 % 1000).unwrap_or(i64::MAX)
 }
 
-fn versioned(key: &str, version: impl Into<Value>, value: impl Into<Value>) -> Value {
+/// Returns the value of an operation on a versioned register.
+pub fn versioned(key: &str, version: impl Into<Value>, value: impl Into<Value>) -> Value {
     Value::pair(key, Value::pair(version, value))
 }
 

@@ -61,6 +61,23 @@ pub struct Options {
     pub has_balancers: bool,
 }
 
+impl Options {
+    /// Returns the options for ordinary disks and clocks, without load balancers and further settings.
+    pub fn new(program: &Path, topology: Topology) -> Self {
+        Self {
+            program: program.to_owned(),
+            topology,
+            disk_mib: None,
+            has_bad_disks: false,
+            has_stoppable_clocks: false,
+            storage: String::new(),
+            stanzas: String::new(),
+            env: Vec::new(),
+            has_balancers: false,
+        }
+    }
+}
+
 /// Link number of the clients.
 pub const CLIENTS: usize = 0;
 /// Address of the clients.

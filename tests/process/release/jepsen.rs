@@ -7,7 +7,7 @@ use coffer_testkit::cluster::program;
 use coffer_testkit::require;
 
 #[track_caller]
-fn jepsen(args: &[&str]) {
+pub fn jepsen(args: &[&str]) {
     let jepsen = program().with_file_name("jepsen");
     require("jepsen", succeeds(&jepsen, &["probe"]));
     let folder = tempfile::tempdir().unwrap().keep();
