@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Writes a flame graph of all running coffer servers. Run it under load, for example during `make bench`.
 #
-#   benches/flame.sh benches/results/kv-write.svg 5     samples each running thread 199 times per second, for five seconds
+#   benches/flame.sh kv-write.svg 5     samples each running thread 199 times per second, for five seconds
 #
 # Needs perf (Debian: linux-perf), inferno (cargo install inferno) and a release build.
 set -euo pipefail

@@ -9,7 +9,13 @@ Examples:
   make bench                                        everything: some hours
   make bench ARGS=\"--only kv-write --quick\"         one metric, one short round: is it working?
   make bench ARGS=\"--only kv-read,tokens --rounds 7\"
-  make bench ARGS=--list";
+  make bench ARGS=--list
+  make bench ARGS=--publish                         the run of a release, about half an hour; then `make docs`";
+
+/// The metrics by which a user chooses or sizes Coffer.
+const PUBLISHED_METRICS: [&str; 11] =
+    ["kv-write", "kv-latency", "kv-disk", "lag", "failover", "growth", "headline", "history", "peer-lag", "recommended", "distant-write"];
+const PUBLISHED_FOLDER: &str = "benches/results";
 
 /// Compares Coffer with Vault, OpenBao and etcd. Prints the scoreboard and saves it.
 #[derive(Parser, Debug)]
@@ -24,7 +30,13 @@ pub struct Args {
     /// One round, two seconds per case, and fewer keys: checks that everything works, without meaningful numbers.
     #[arg(long)]
     pub quick: bool,
-    /// Number of valid rounds. Each has two runs of every system.
+    /// Measure the published metrics, and replace the results in benches/results. Needs a commit without changes, and all peers.
+    #[arg(long, conflicts_with_all = ["only", "quick", "rounds", "runs", "seconds", "without", "out"])]
+    pub publish: bool,
+    /// Runs of each system in a round, for metrics whose runs are short. Default: 2.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10))]
+    pub runs: Option<u32>,
+    /// Number of valid rounds.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100))]
     pub rounds: Option<u32>,
     /// Seconds to measure each case, after a warm-up of a sixth of that.
@@ -34,7 +46,7 @@ pub struct Args {
     #[arg(long, value_name = "NAME,…", value_delimiter = ',', value_parser = ["vault", "openbao", "etcd", "postgresql"])]
     pub without: Vec<String>,
     /// Folder for results.
-    #[arg(long, value_name = "DIR", default_value = "benches/results")]
+    #[arg(long, value_name = "DIR", default_value = "bench-runs")]
     pub out: PathBuf,
     /// Folder for the clusters' data. Its disk is measured.
     #[arg(long, value_name = "DIR")]
@@ -44,6 +56,17 @@ pub struct Args {
     pub bench: bool,
     #[command(subcommand)]
     pub part: Option<Part>,
+}
+
+impl Args {
+    /// Replaces `--publish` with the arguments that it stands for.
+    pub fn expanded(self) -> Self {
+        if !self.publish {
+            return self;
+        }
+        let only = PUBLISHED_METRICS.map(str::to_owned).to_vec();
+        Self { only, rounds: Some(3), runs: Some(1), seconds: Some(3.0), out: PUBLISHED_FOLDER.into(), ..self }
+    }
 }
 
 /// Parts that the scoreboard starts as separate processes.

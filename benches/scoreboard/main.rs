@@ -44,7 +44,7 @@ use clap::Parser;
 use args::{Args, Part};
 
 fn main() -> ExitCode {
-    let args = Args::parse();
+    let args = Args::parse().expanded();
     let done = match &args.part {
         Some(Part::Load) => load::run(),
         Some(Part::Probe { folder }) => probe::run(folder),

@@ -33,6 +33,8 @@ pub struct Scoreboard {
 pub struct Settings {
     pub quick: bool,
     pub rounds: u32,
+    /// Runs of each system in a round, for metrics whose runs are short.
+    pub runs: u32,
     pub seconds: f64,
     pub warm_up_seconds: f64,
     pub keys: u32,
@@ -52,6 +54,9 @@ pub struct MetricResult {
     pub missing: Option<String>,
     pub lines: Vec<TableRow>,
     pub plots: Vec<Plot>,
+    /// Plots for the manual, with the names of their files.
+    #[serde(skip)]
+    pub figures: Vec<(&'static str, Plot)>,
     pub turns: Vec<CaseRun>,
     /// Measurements of the machine in order: two per round, before and after it.
     pub probes: Vec<Probe>,

@@ -24,7 +24,7 @@ pub struct Rounds {
     told: Cell<bool>,
 }
 
-/// Runs `turn` for each of `systems` twice per round. A failed run is recorded as invalid.
+/// Runs `turn` for each of `systems`, by default twice per round. A failed run is recorded as invalid.
 ///
 /// # Errors
 /// If the machine cannot be measured.
@@ -33,7 +33,7 @@ pub fn interleaved(
     systems: &[System],
     turn: impl FnMut(System) -> anyhow::Result<Vec<CaseRun>>,
 ) -> anyhow::Result<Rounds> {
-    in_rounds(stage, systems, if stage.settings.quick { 1 } else { 2 }, turn)
+    in_rounds(stage, systems, stage.settings.runs as usize, turn)
 }
 
 /// Like [`interleaved`], but once per round, for runs that take minutes.

@@ -43,6 +43,10 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
         systems: stage.versions(),
         metrics: Vec::new(),
     };
+    if args.publish {
+        check_publishable(&board)?;
+        fs::remove_dir_all(&args.out).with_context(|| args.out.display().to_string())?;
+    }
     warn(&stage);
     print!("{}", table::heading(&board));
     let name = format!("{}-{}", began.strftime("%Y-%m-%dT%H%M"), board.commit);
@@ -60,6 +64,18 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     stage.bar.finish_and_clear();
     warn(&stage);
     println!("\nraw numbers: {0}.json\npage: {0}.html", args.out.join(name).display());
+    Ok(())
+}
+
+/// Published results are those of one commit's release build, beside all peers.
+fn check_publishable(board: &Scoreboard) -> anyhow::Result<()> {
+    anyhow::ensure!(board.commit.bytes().all(|byte| byte.is_ascii_hexdigit()), "--publish needs a commit without changes");
+    anyhow::ensure!(board.profile == "release" && board.profile_overrides.is_empty(), "--publish needs the release profile");
+    let commit = &board.commit[..7];
+    anyhow::ensure!(board.systems["coffer"].contains(commit), "--publish needs a build of {commit}, not {}", board.systems["coffer"]);
+    for (system, version) in &board.systems {
+        anyhow::ensure!(!version.starts_with("missing"), "--publish needs all peers, and {system} is {version}");
+    }
     Ok(())
 }
 
@@ -97,6 +113,10 @@ fn save(board: &Scoreboard, folder: &Path, name: &str) -> anyhow::Result<()> {
     fs::write(&path, serde_json::to_string(board)?).with_context(|| path.display().to_string())?;
     let page = folder.join(format!("{name}.html"));
     fs::write(&page, page::render(board)).with_context(|| page.display().to_string())?;
+    for (name, plot) in board.metrics.iter().flat_map(|metric| &metric.figures) {
+        let figure = folder.join(format!("{name}.svg"));
+        fs::write(&figure, page::standalone_svg(plot)).with_context(|| figure.display().to_string())?;
+    }
     Ok(())
 }
 

@@ -54,6 +54,7 @@ impl BenchContext {
             settings: Settings {
                 quick: args.quick,
                 rounds: args.rounds.unwrap_or(if args.quick { 1 } else { 5 }),
+                runs: args.runs.unwrap_or(if args.quick { 1 } else { 2 }),
                 seconds,
                 warm_up_seconds: seconds / 6.0,
                 keys: if args.quick { 1000 } else { 10_000 },

@@ -43,11 +43,11 @@ impl Postgres {
         Self::serve(Self::initialize(), "fsync=on")
     }
 
-    /// Starts a durable standby that streams from this server.
-    pub fn start_standby(&self) -> Self {
+    /// Starts a durable standby that streams from the server at `port`.
+    pub fn start_standby_of(port: u16) -> Self {
         let folder = folder();
         let mut backup = command(&require("postgres", Self::find("pg_basebackup")), folder.path());
-        backup.args(["-h", "127.0.0.1", "-p", &self.port.to_string(), "-U", "postgres"]).env("PGPASSWORD", Self::PASSWORD);
+        backup.args(["-h", "127.0.0.1", "-p", &port.to_string(), "-U", "postgres"]).env("PGPASSWORD", Self::PASSWORD);
         message(&backup.args(["--pgdata=data", "--checkpoint=fast", "--write-recovery-conf"]).output().unwrap()).unwrap();
         Self::serve(folder, "fsync=on")
     }

@@ -105,10 +105,10 @@ fn launch(binary: &Path, config: &ClusterConfig, ports: &[u16], advertised: &[St
 ///
 /// # Errors
 /// If `etcdctl` is not installed.
-pub fn mirror(source: &Target, destination: &Target, log: PathBuf) -> anyhow::Result<Process> {
+pub fn mirror(source: &str, destination: &Target, log: PathBuf) -> anyhow::Result<Process> {
     let mut process = Process::new(log);
     let mut command = process.command(&super::programs::program("COFFER_BENCH_ETCDCTL", "etcdctl")?);
-    process.start(command.args(["--endpoints", source.address(), "make-mirror", "--prefix=bench-", destination.address()]));
+    process.start(command.args(["--endpoints", source, "make-mirror", "--prefix=bench-", destination.address()]));
     Ok(process)
 }
 

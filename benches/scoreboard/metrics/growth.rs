@@ -1,4 +1,4 @@
-//! Metric 23: how restart time, latency and memory depend on the number of stored secrets, certificates and leases.
+//! Metrics 23 and 41: how restart time, latency and memory depend on the number of stored secrets, certificates and leases.
 //!
 //! Each size has a new cluster of one node: all nodes store the same rows, and three would need three times the disk and time.
 
@@ -24,8 +24,6 @@ use crate::result::{CaseRun, MetricResult, TableRow};
 use crate::rounds::{Rounds, once};
 use crate::stage::BenchContext;
 
-/// Numbers of secrets, and of certificates. There is one lease for ten secrets.
-const SIZES: [u32; 2] = [100_000, 10_000_000];
 const SIZES_QUICK: [u32; 2] = [2_000, 20_000];
 const FILL_CLIENTS: u32 = 256;
 /// Certificates and leases are created in intervals of this duration until there are enough.
@@ -35,20 +33,30 @@ const REQUESTS: [&str; 5] = ["read of a random secret", "page of 1,000 names", "
 const RESIDENT_AFTER_LOAD: &str = "resident MiB after the load";
 const DISK: &str = "GiB on disk";
 
-pub struct Growth;
+pub struct Growth {
+    number: u8,
+    name: &'static str,
+    /// Numbers of secrets, and of certificates. There is one lease for ten secrets.
+    sizes: [u32; 2],
+}
+
+impl Growth {
+    pub const MILLION: Self = Self { number: 23, name: "growth", sizes: [100_000, 1_000_000] };
+    pub const TEN_MILLION: Self = Self { number: 41, name: "growth-large", sizes: [100_000, 10_000_000] };
+}
 
 impl Metric for Growth {
     fn number(&self) -> u8 {
-        23
+        self.number
     }
     fn name(&self) -> &'static str {
-        "growth"
+        self.name
     }
     fn title(&self) -> &'static str {
         "growth: one node with N secrets, N certificates and N/10 leases; latency of one client"
     }
     fn run(&self, stage: &BenchContext) -> anyhow::Result<MetricResult> {
-        let sizes = if stage.settings.quick { SIZES_QUICK } else { SIZES };
+        let sizes = if stage.settings.quick { SIZES_QUICK } else { self.sizes };
         let rounds = once(stage, &[System::Coffer], |_| sizes.into_iter().map(|size| measure(stage, size)).collect())?;
         Ok(MetricResult { lines: sizes.into_iter().flat_map(|size| rows(&rounds, size, sizes[0])).collect(), ..rounds.measured() })
     }

@@ -75,7 +75,7 @@ pub fn all() -> Vec<Box<dyn Metric>> {
         Box::new(dr::DisasterRecovery),
         Box::new(edge::Edge),
         Box::new(namespaces::Namespaces),
-        Box::new(growth::Growth),
+        Box::new(growth::Growth::MILLION),
         Box::new(move_in::MoveIn),
         Box::new(durability::Durability),
         Box::new(sites::Sites),
@@ -93,5 +93,6 @@ pub fn all() -> Vec<Box<dyn Metric>> {
         Box::new(distant_write::DistantWrite),
         Box::new(who_can::WhoCan),
         Box::new(steady_sites::SteadySites),
+        Box::new(growth::Growth::TEN_MILLION),
     ]
 }

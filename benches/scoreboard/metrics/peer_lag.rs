@@ -1,6 +1,10 @@
 //! Metric 34: replication lag beside PostgreSQL's streaming replication and `etcdctl make-mirror`, with one node at each site.
+//!
+//! The rates are measured without a relay, which would add to the lag. The distances have a second pair of sites, with one.
 
+use std::net::SocketAddr;
 use std::thread;
+use std::time::Duration;
 
 use anyhow::Context;
 use coffer_testkit::Postgres;
@@ -16,12 +20,16 @@ use crate::load::plan::{Event, LoadModel, Outcome, Target};
 use crate::load::postgres_client::SCHEMA;
 use crate::machine::block_device;
 use crate::metric::Metric;
-use crate::result::{CaseRun, MetricResult, TableRow};
-use crate::rounds::slowly;
+use crate::result::{CaseRun, MetricResult, Plot, Series, TableRow};
+use crate::rounds::{Rounds, slowly};
 use crate::stage::BenchContext;
+use crate::wan::Wan;
 
 const SYSTEMS: [System; 3] = [System::Coffer, System::Postgres, System::Etcd];
 const RATES: [u32; 3] = [100, 1000, 3000];
+const ROUND_TRIPS_MS: [u32; 3] = [40, 150, 300];
+/// A rate at which all systems keep up.
+const DISTANT_RATE: u32 = 100;
 const CLIENTS: u32 = 32;
 const QUANTILES: [(&str, f64); 2] = [("p50", 0.5), ("p99", 0.99)];
 const DURING_JOB: &str = "1000 writes/s, while a job revokes leases";
@@ -39,10 +47,13 @@ impl Metric for PeerLag {
         "Replication lag beside PostgreSQL and etcd, with one node at each site"
     }
     fn run(&self, stage: &BenchContext) -> anyhow::Result<MetricResult> {
-        let rounds = slowly(stage, &SYSTEMS, |system| match system {
-            System::Postgres => measure_postgres(stage),
-            System::Etcd => measure_etcd(stage),
-            _ => measure_coffer(stage),
+        let rounds = slowly(stage, &SYSTEMS, |system| {
+            let measure = match system {
+                System::Postgres => measure_postgres,
+                System::Etcd => measure_etcd,
+                _ => measure_coffer,
+            };
+            Ok([measure(stage, Sweep::Rates)?, measure(stage, Sweep::Distances)?].concat())
         })?;
         let row = |case: &str, value: &str, peers: &[System]| TableRow {
             case: format!("{case}: {value}"),
@@ -54,6 +65,15 @@ impl Metric for PeerLag {
             result.lines.push(row(&case, "p99 of a write", &SYSTEMS[1..]).context());
         }
         result.lines.extend(QUANTILES.map(|(name, _)| row(DURING_JOB, name, &[])));
+        for case in ROUND_TRIPS_MS.map(distant_case_name) {
+            result.lines.extend(QUANTILES.map(|(name, _)| row(&case, name, &SYSTEMS[1..])));
+        }
+        let by_rate = RATES.map(|rate| (rate, case_name(rate)));
+        let by_distance = [(0, case_name(DISTANT_RATE))].into_iter().chain(ROUND_TRIPS_MS.map(|ms| (ms, distant_case_name(ms))));
+        let by_rate = Plot { log_x: true, log_y: true, ..plot(&rounds, "on one machine", "writes per second", &by_rate) };
+        let by_distance = plot(&rounds, &format!("at {DISTANT_RATE} writes per second"), "round trip in ms", &Vec::from_iter(by_distance));
+        result.plots = vec![by_rate.clone(), by_distance.clone()];
+        result.figures = vec![("lag-by-rate", by_rate), ("lag-by-distance", by_distance)];
         result.notes.push(format!("each system also gets up to {MARKERS_PER_S} markers and {READS_PER_S} reads per second"));
         result.notes.push("a primary whose writes take seconds has not reached the rate".to_owned());
         if block_device(&std::env::temp_dir()) != stage.device {
@@ -67,33 +87,71 @@ fn case_name(rate: u32) -> String {
     format!("{rate} writes/s")
 }
 
-fn measure_coffer(stage: &BenchContext) -> anyhow::Result<Vec<CaseRun>> {
+fn distant_case_name(round_trip_ms: u32) -> String {
+    format!("{DISTANT_RATE} writes/s, round trip of {round_trip_ms} ms")
+}
+
+fn plot(rounds: &Rounds, condition: &str, x: &str, cases: &[(u32, String)]) -> Plot {
+    let series = |system: System| {
+        let point = |(x, case): &(u32, String)| Some((f64::from(*x), rounds.reading(system, case, "p99").value()?));
+        Series { name: system.name().into(), points: cases.iter().filter_map(point).collect() }
+    };
+    let (title, series) = (format!("Replication lag {condition}, p99"), SYSTEMS.map(series).to_vec());
+    Plot { title, x: x.into(), y: "ms".into(), kind: "lines", log_x: false, log_y: false, series }
+}
+
+/// The variable of a series of cases.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sweep {
+    Rates,
+    Distances,
+}
+
+impl Sweep {
+    /// Returns the relay, if the sweep needs one, and the address at which the secondary reaches `primary`.
+    fn connect(self, primary: &str) -> anyhow::Result<(Option<Wan>, String)> {
+        if self == Self::Rates {
+            return Ok((None, primary.to_owned()));
+        }
+        let wan = Wan::start(&[primary.to_owned()])?;
+        let door = wan.doors[0].clone();
+        Ok((Some(wan), door))
+    }
+}
+
+fn measure_coffer(stage: &BenchContext, sweep: Sweep) -> anyhow::Result<Vec<CaseRun>> {
     let primary = coffer::start(&stage.single_node("primary"))?;
     let mut secondary = coffer::start(&stage.single_node("secondary"))?;
-    pair::enable_primary(&primary, &[]);
+    let (mut wan, _) = sweep.connect(&primary.cluster_addresses()[0])?;
+    pair::enable_primary(&primary, wan.as_ref().map_or(&[], |wan| &wan.doors));
     pair::activate(&primary, &mut secondary, "bench")?;
     let link = Link { stage, system: System::Coffer, primary: primary.target()?, secondary: secondary.target()? };
-    let mut runs = link.measure_rates()?;
-    runs.push(link.measure_during_job(&primary)?);
+    let mut runs = link.sweep(wan.as_mut())?;
+    if sweep == Sweep::Rates {
+        runs.push(link.measure_during_job(&primary)?);
+    }
     Ok(runs)
 }
 
-fn measure_postgres(stage: &BenchContext) -> anyhow::Result<Vec<CaseRun>> {
-    let primary = Postgres::start_durable();
-    primary.sql(SCHEMA).map_err(anyhow::Error::msg)?;
-    let standby = primary.start_standby();
+fn measure_postgres(stage: &BenchContext, sweep: Sweep) -> anyhow::Result<Vec<CaseRun>> {
     let target =
         |server: &Postgres| Target::Postgres { address: format!("127.0.0.1:{}", server.port), password: Postgres::PASSWORD.into() };
-    Link { stage, system: System::Postgres, primary: target(&primary), secondary: target(&standby) }.measure_rates()
+    let primary = Postgres::start_durable();
+    primary.sql(SCHEMA).map_err(anyhow::Error::msg)?;
+    let (mut wan, address) = sweep.connect(target(&primary).address())?;
+    let standby = Postgres::start_standby_of(address.parse::<SocketAddr>()?.port());
+    Link { stage, system: System::Postgres, primary: target(&primary), secondary: target(&standby) }.sweep(wan.as_mut())
 }
 
-fn measure_etcd(stage: &BenchContext) -> anyhow::Result<Vec<CaseRun>> {
+/// The mirror runs at the destination, because it waits for each of its writes.
+fn measure_etcd(stage: &BenchContext, sweep: Sweep) -> anyhow::Result<Vec<CaseRun>> {
     let binary = stage.binary(System::Etcd)?;
     let source = etcd::start(binary, &stage.single_node("source"))?;
     let destination = etcd::start(binary, &stage.single_node("destination"))?;
     let link = Link { stage, system: System::Etcd, primary: source.target()?, secondary: destination.target()? };
-    let _mirror = etcd::mirror(&link.primary, &link.secondary, stage.folders.subfolder("mirror"))?;
-    link.measure_rates()
+    let (mut wan, address) = sweep.connect(link.primary.address())?;
+    let _mirror = etcd::mirror(&address, &link.secondary, stage.folders.subfolder("mirror"))?;
+    link.sweep(wan.as_mut())
 }
 
 /// Two sites of one system.
@@ -105,13 +163,15 @@ struct Link<'s> {
 }
 
 impl Link<'_> {
-    fn measure_rates(&self) -> anyhow::Result<Vec<CaseRun>> {
-        let mut runs = Vec::new();
-        for rate in RATES {
-            let (outcome, lags) = self.measure(rate)?;
-            runs.push(self.summarize(case_name(rate), &outcome, &lags));
-        }
-        Ok(runs)
+    /// Measures the distances if there is a relay, and else the rates.
+    fn sweep(&self, wan: Option<&mut Wan>) -> anyhow::Result<Vec<CaseRun>> {
+        let run = |case: String, rate: u32| self.measure(rate).map(|(outcome, lags)| self.summarize(case, &outcome, &lags));
+        let Some(wan) = wan else { return RATES.into_iter().map(|rate| run(case_name(rate), rate)).collect() };
+        let run_distant = |round_trip_ms: u32| {
+            wan.become_like(Duration::from_millis(round_trip_ms.into()) / 2, 0.0)?;
+            run(distant_case_name(round_trip_ms), DISTANT_RATE)
+        };
+        ROUND_TRIPS_MS.into_iter().map(run_distant).collect()
     }
 
     /// Counts only the markers before the end of the job.

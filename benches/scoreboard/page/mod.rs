@@ -8,6 +8,8 @@ mod plot;
 mod probes;
 mod tables;
 
+pub use plot::standalone_svg;
+
 use std::fmt::Write;
 
 use crate::result::{MetricResult, Scoreboard};

@@ -1,4 +1,4 @@
-//! Draws a plot as SVG. The legend is HTML, so that it wraps on narrow screens.
+//! Draws a plot as SVG. On the page, the legend is HTML, so that it wraps on narrow screens.
 
 use std::fmt::Write;
 
@@ -18,12 +18,46 @@ const DOTS_MAX: usize = 24;
 /// Number of colors in the style sheet.
 const COLOURS: usize = 7;
 
-/// Draws `plot`. Does nothing if it has no points.
+/// Height of the title and the legend above a standalone plot.
+const HEADING: f64 = 46.0;
+const STYLE: &str = include_str!("style.css");
+
+/// Draws `plot` for the page. Does nothing if it has no points.
 pub fn draw(plot: &Plot, out: &mut String) {
-    let series: Vec<&Series> = plot.series.iter().filter(|series| !series.points.is_empty()).collect();
+    let series = series_with_points(plot);
     if series.is_empty() {
         return;
     }
+    let _ = write!(out, "<figure>\n<figcaption>{}</figcaption>\n", escaped(&plot.title));
+    legend(&series, out);
+    let _ = writeln!(out, "<svg viewBox=\"0 0 {WIDTH} {HEIGHT}\" role=\"img\" aria-label=\"{}\">", escaped(&plot.title));
+    chart(plot, &series, out);
+    let _ = write!(out, "</svg>\n</figure>\n");
+}
+
+/// Returns `plot` as a file, with its title and legend.
+pub fn standalone_svg(plot: &Plot) -> String {
+    let (series, height) = (series_with_points(plot), HEADING + HEIGHT);
+    let mut out =
+        format!("<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height}\" width=\"{WIDTH}\" height=\"{height}\">\n");
+    let _ = writeln!(out, "<style>{STYLE}</style>\n<rect width=\"100%\" height=\"100%\" style=\"fill: var(--card)\"/>");
+    let _ = writeln!(out, "<text class=\"name\" x=\"4\" y=\"16\">{}</text>", escaped(&plot.title));
+    let spacing = (WIDTH - LEFT) / series.len() as f64;
+    for (number, series) in series.iter().enumerate() {
+        let (x, colour) = (LEFT + number as f64 * spacing, number % COLOURS);
+        let _ = writeln!(out, "<circle class=\"s{colour}\" cx=\"{x:.1}\" cy=\"34\" r=\"4\"/>");
+        let _ = writeln!(out, "<text x=\"{:.1}\" y=\"38\">{}</text>", x + 9.0, escaped(&series.name));
+    }
+    let _ = writeln!(out, "<g transform=\"translate(0 {HEADING})\">");
+    chart(plot, &series, &mut out);
+    out + "</g>\n</svg>\n"
+}
+
+fn series_with_points(plot: &Plot) -> Vec<&Series> {
+    plot.series.iter().filter(|series| !series.points.is_empty()).collect()
+}
+
+fn chart(plot: &Plot, series: &[&Series], out: &mut String) {
     let is_distribution = plot.kind == "distribution";
     // Distributions have shares on the horizontal axis, so that the tail is wide.
     let oriented = |(x, y): (f64, f64)| if is_distribution { (y, x) } else { (x, y) };
@@ -45,9 +79,6 @@ pub fn draw(plot: &Plot, out: &mut String) {
     let y = Axis::of(up, lines.iter().flatten().map(|(_, y)| *y), HEIGHT - TOP - BOTTOM);
     let (x_name, y_name) = if is_distribution { (&plot.y, &plot.x) } else { (&plot.x, &plot.y) };
 
-    let _ = write!(out, "<figure>\n<figcaption>{}</figcaption>\n", escaped(&plot.title));
-    legend(&series, out);
-    let _ = writeln!(out, "<svg viewBox=\"0 0 {WIDTH} {HEIGHT}\" role=\"img\" aria-label=\"{}\">", escaped(&plot.title));
     grid(&x, &y, x_name, y_name, out);
     for (number, (series, points)) in series.iter().zip(&lines).enumerate() {
         let at = |(px, py): &(f64, f64)| (LEFT + x.position(*px), HEIGHT - BOTTOM - y.position(*py));
@@ -65,7 +96,6 @@ pub fn draw(plot: &Plot, out: &mut String) {
             );
         }
     }
-    let _ = write!(out, "</svg>\n</figure>\n");
 }
 
 fn short(value: f64) -> String {
