@@ -74,9 +74,16 @@ fn check_all(node: &Node, root: &str, facts: &Value) {
 }
 
 #[test]
-fn a_node_opens_data_of_a_release_and_accepts_writes() {
+fn a_node_opens_data_of_each_release_and_accepts_writes() {
+    for release in ["c5bdec2", "21ca75b", "3a83311", "17148a5", "73e40c8"] {
+        println!("release {release}");
+        open_and_write(release);
+    }
+}
+
+fn open_and_write(release: &str) {
     let folder = tempfile::tempdir().unwrap();
-    let facts = unpack("c5bdec2", folder.path());
+    let facts = unpack(release, folder.path());
     let (facts, root) = (&facts["solo"], facts["solo"]["root"].as_str().unwrap());
     for archive in ["solo", "solo-stopped"] {
         let at = tempfile::tempdir().unwrap();
@@ -151,8 +158,14 @@ fn a_released_set_streams_and_keeps_its_filter() {
 
 #[test]
 fn a_released_set_fails_over_automatically() {
+    // In one test, because both sets have the same addresses.
+    fail_over("17148a5");
+    fail_over("73e40c8");
+}
+
+fn fail_over(release: &str) {
     let folder = tempfile::tempdir().unwrap();
-    let facts = unpack("17148a5", folder.path());
+    let facts = unpack(release, folder.path());
     let facts = &facts["trio"];
     // Voters find each other at their stored addresses. No other test uses these ports.
     let start = |(site, port)| start_node_at(port, folder.path(), &format!("{site}0"), &folder.path().join(format!("{site}/{site}0/data")));
