@@ -56,7 +56,7 @@ fn an_application_reads_its_first_secret() {
     let mut server = Process::new(home.path().join("server.log"));
     for block in blocks("first-secret") {
         let expected = localize(&block.expected_output);
-        if let Some(flags) = block.code.strip_prefix("make dev ARGS=") {
+        if let Some(flags) = block.code.strip_prefix("coffer server -dev ") {
             let mut command = server.command(&program());
             command.args(["server", "-dev", flags.trim(), &format!("-dev-listen-address={address}")]);
             server.start(command.without_cloud().env("HOME", home.path()));
