@@ -39,6 +39,8 @@ const START_DELAY: Duration = Duration::from_secs(4);
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 const RETURN_TIMEOUT: Duration = Duration::from_secs(180);
+/// Findings that end some seconds after the site has returned. Their advice would be wrong.
+const CAUSED_BY_DRILL: [Kind; 2] = [Kind::FailoverNotReady, Kind::UnfencedPrimary];
 
 /// The results of the test writes.
 #[derive(Default)]
@@ -150,9 +152,9 @@ fn write_for(client: &Client, duration: Duration) -> Writes {
 
 /// Returns the first report in which `site` has its role again and the set could spare it, or the last one.
 fn wait_for_return(client: &Client, site: &str, before: &Report) -> Result<Report, Failure> {
-    let is_ready = |report: &Report| report.problems().all(|finding| finding.name != Kind::FailoverNotReady.name());
-    let has_recovered =
-        |report: &Report| has_returned(report, site) && report.set.may_lose(site).is_ok() && (is_ready(report) || !is_ready(before));
+    let has_finding = |report: &Report, kind: Kind| report.problems().any(|finding| finding.name == kind.name());
+    let has_settled = |report: &Report| CAUSED_BY_DRILL.into_iter().all(|kind| !has_finding(report, kind) || has_finding(before, kind));
+    let has_recovered = |report: &Report| has_returned(report, site) && report.set.may_lose(site).is_ok() && has_settled(report);
     let deadline = Instant::now() + RETURN_TIMEOUT;
     loop {
         let report = report_of(client);

@@ -24,6 +24,7 @@ fn a_drill_is_a_real_failover_and_is_refused_if_it_could_lose_writes() {
     eprintln!("{result}");
     assert!(result["former_primary"] == "eu" && result["primary"] != "eu", "{result}");
     assert!(result["writes"]["lost"] == 0 && result["writes"]["acknowledged"].as_u64() > Some(0), "{result}");
+    assert!(!result["findings"].to_string().contains("unfenced_primary"), "{result}");
     assert!(node.get("sys/mounts", token).unwrap().1["data"].get("coffer-drill/").is_none());
     let report = wait_for_findings(node, token, &[]);
     let message = report["findings"][0]["message"].as_str().unwrap();
