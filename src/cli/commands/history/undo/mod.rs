@@ -144,5 +144,8 @@ fn undo(run: &mut Invocation) -> Outcome {
         let more = if others.is_empty() { String::new() } else { format!(", and {} more", others.len()) };
         run.warn(&format!("Not undone completely, for the reasons above: {}{more}.", named.join(", ")));
     }
+    if !report.gaps.is_empty() {
+        run.warn("The undo may be incomplete: changes in the gaps above are not in the history, and stay.");
+    }
     Ok(if is_complete { 0 } else { 2 })
 }
