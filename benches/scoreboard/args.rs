@@ -13,8 +13,8 @@ Examples:
   make bench ARGS=--publish                         the run of a release, about half an hour; then `make docs`";
 
 /// The metrics by which a user chooses or sizes Coffer.
-const PUBLISHED_METRICS: [&str; 11] =
-    ["kv-write", "kv-latency", "kv-disk", "lag", "failover", "growth", "headline", "history", "peer-lag", "recommended", "distant-write"];
+const PUBLISHED_METRICS: [&str; 10] =
+    ["kv-write", "kv-latency", "kv-disk", "lag", "failover", "growth", "headline", "peer-lag", "recommended", "distant-write"];
 const PUBLISHED_FOLDER: &str = "benches/results";
 
 /// Compares Coffer with Vault, OpenBao and etcd. Prints the scoreboard and saves it.
@@ -65,7 +65,7 @@ impl Args {
             return self;
         }
         let only = PUBLISHED_METRICS.map(str::to_owned).to_vec();
-        Self { only, rounds: Some(3), runs: Some(1), seconds: Some(3.0), out: PUBLISHED_FOLDER.into(), ..self }
+        Self { only, rounds: Some(3), runs: Some(1), seconds: Some(2.0), out: PUBLISHED_FOLDER.into(), ..self }
     }
 }
 
