@@ -76,6 +76,8 @@ pub struct FootprintState {
     pub views: [Option<LogMark>; 2],
     /// `None` if reads wait for nothing.
     pub reads: Option<ReadSet>,
+    /// The reads of the caller's token and of its ancestors.
+    pub caller_tokens: Vec<RowKey>,
 }
 
 impl FootprintState {

@@ -47,6 +47,28 @@ fn a_primary_serves_a_token_with_an_unconfirmed_renewal_and_a_first_login() {
 }
 
 #[test]
+fn a_repeated_login_returns_its_token_only_once_that_is_confirmed() {
+    let folder = tempfile::tempdir().unwrap();
+    let sites = start_strict_sites(folder.path());
+    let primary = sites.iter().find(|site| is_primary(site)).unwrap();
+    let node = &primary.nodes[0];
+    add_reusable_app_role(primary);
+    let login = new_secret_id(primary);
+    // Creates the entity, so that the next login writes only its token.
+    node.put_ok("auth/approle/login", "", &login);
+    let headers = [("X-Coffer-Idempotency-Key", "5f0c2a7e91d34b68a1c9e0f7")];
+    let log_in = || node.call_with("PUT", "auth/approle/login", &headers, Some(&login));
+
+    let signal_others = |signal| sites.iter().filter(|site| site.nodes[0].port != node.port).for_each(|site| site.nodes[0].signal(signal));
+    signal_others(Signal::SIGSTOP);
+    check(log_in(), 500, "not known");
+    check(log_in(), 503, "no performance secondary has confirmed");
+
+    signal_others(Signal::SIGCONT);
+    wait_until("the login is confirmed", TIMEOUT, || log_in().is_some_and(|(status, _)| status == 200));
+}
+
+#[test]
 fn an_unconfirmed_revocation_neither_blocks_the_list_nor_succeeds_when_repeated() {
     let folder = tempfile::tempdir().unwrap();
     let sites = start_strict_sites(folder.path());

@@ -47,15 +47,27 @@ impl Preparer {
         footprint.state().is_critical |= revokes_access || routed.route().is_some_and(|route| route.is_critical);
     }
 
+    /// Runs `authenticate`, and adds the tokens that it reads to the current footprint as the caller's.
+    pub(super) fn record_caller_tokens<T>(authenticate: impl FnOnce() -> T) -> T {
+        let Some(footprint) = Footprint::current() else { return authenticate() };
+        let earlier_reads = footprint.state().reads.as_ref().map_or(0, |reads| reads.rows.len());
+        let identity = authenticate();
+        let state = &mut *footprint.state();
+        let rows = state.reads.iter().flat_map(|reads| reads.rows.iter().skip(earlier_reads));
+        state.caller_tokens.extend(rows.filter(|row| keys::is_token(row)).cloned());
+        identity
+    }
+
     /// A request that has succeeded need not wait for an unconfirmed renewal of its token, unless its response may describe a token. The
-    /// token's creation was confirmed before a client got it.
+    /// token's creation was confirmed before a client got it. That doesn't hold for other tokens, such as that of a repeated login.
     pub fn forget_accepted_token(trail: &AuditTrail<'_>, footprint: &Footprint) {
         let has_tokens = trail.mounted().is_some_and(|mounted| matches!(mounted.opened, MountBackend::System | MountBackend::Token));
         if has_tokens && !trail.route().is_some_and(|route| route.hides_token) {
             return;
         }
-        if let Some(reads) = footprint.state().reads.as_mut().filter(|reads| !reads.is_truncated()) {
-            reads.rows.retain(|row| !keys::is_token(row));
+        let state = &mut *footprint.state();
+        if let Some(reads) = state.reads.as_mut().filter(|reads| !reads.is_truncated()) {
+            reads.rows.retain(|row| !state.caller_tokens.contains(row));
         }
     }
 }

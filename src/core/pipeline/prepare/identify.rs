@@ -49,7 +49,7 @@ impl Preparer {
         if let RequestOrigin::Secondary { id, .. } = ctx.origin {
             self.check_forwarded(id, ctx.request, &routed)?;
         }
-        let identity = self.authenticate(txn, ctx, &routed)?;
+        let identity = Self::record_caller_tokens(|| self.authenticate(txn, ctx, &routed))?;
         trail.set_identity(&identity);
         Ok(IdentifiedRequest { ctx, routed, identity })
     }
