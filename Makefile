@@ -60,7 +60,7 @@ lint: setup ## Check only the format and lints
 	cargo clippy $(LINTED) --all-targets --quiet -- -D warnings
 	@scripts/lint.sh
 
-docs: setup ## Write docs/reference, the list of engines in README.md, and the results in docs/reference/performance.md and benches/README.md
+docs: setup ## Write docs/reference, the list of engines in README.md, and the results in docs/reference/performance.md
 	DOCS_WRITE=1 cargo test --quiet --lib reference_pages
 	DOCS_WRITE=1 cargo test --quiet --test tidy performance_page
 
