@@ -14,7 +14,6 @@ const SUITES_WITH_REQUIREMENTS: [&str; 4] = ["services", "vault", "browser", "re
 ///
 /// If `resource` is missing, or if the calling test doesn't declare the requirement.
 pub fn require<T>(name: &str, resource: Option<T>) -> T {
-    eprintln!("requires {name}");
     let list = fs::read_to_string(crate::checkout().join(LIST)).unwrap();
     assert!(section(&list, name).next().is_some(), "{LIST} has no section [{name}]");
     if let Ok(test) = env::var("NEXTEST_TEST_NAME") {
