@@ -38,7 +38,7 @@ pub use fatal::install_panic_abort;
 pub use fatal::simulated;
 pub use handle::Raft;
 pub use log::disk;
-pub use log::downgrade_guard::set_downgrade_guard;
+pub use log::downgrade_guard::{EarliestRelease, set_downgrade_guard};
 pub use log::writer::LogCounts;
 pub use membership::promotion::StabilizationTime;
 pub use network::contact::{PeerContact, PeerContacts};

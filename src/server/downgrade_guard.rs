@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use coffer_core::Core;
 use coffer_pool::run_blocking;
 use coffer_raft::disk::SystemDisk;
-use coffer_raft::set_downgrade_guard;
+use coffer_raft::{EarliestRelease, set_downgrade_guard};
 use coffer_types::Feature;
 
 const RETRY_DELAY: Duration = Duration::from_secs(5);
@@ -36,14 +36,22 @@ pub async fn run(core: Arc<Core>, raft_folder: PathBuf, stop: CancellationToken)
 }
 
 /// Returns the features that are guarded now. `former` is `None` if the state of the guard is unknown.
-fn update(core: &Core, raft_folder: &Path, former: Option<Vec<&'static str>>) -> anyhow::Result<Vec<&'static str>> {
-    let features: Vec<_> = core.feature_usage().in_use()?.into_iter().map(Feature::name).collect();
+fn update(core: &Core, raft_folder: &Path, former: Option<Vec<Feature>>) -> anyhow::Result<Vec<Feature>> {
+    let features = core.feature_usage().in_use()?;
     if former.as_ref() == Some(&features) {
         return Ok(features);
     }
-    set_downgrade_guard(&SystemDisk, raft_folder, !features.is_empty())?;
+    set_downgrade_guard(&SystemDisk, raft_folder, features.iter().copied().map(earliest_release).max())?;
     if features != former.unwrap_or_default() {
-        tracing::info!(?features, "updated the features that prevent a downgrade");
+        let names: Vec<_> = features.iter().copied().map(Feature::name).collect();
+        tracing::info!(features = ?names, "updated the features that prevent a downgrade");
     }
     Ok(features)
+}
+
+fn earliest_release(feature: Feature) -> EarliestRelease {
+    match feature {
+        Feature::History | Feature::Portable | Feature::DeletionProtection => EarliestRelease::V0_2,
+        _ => EarliestRelease::V0_3,
+    }
 }

@@ -10,18 +10,28 @@ use bytes::BufMut;
 
 use super::LOG;
 use super::disk::{LogFileSystem, OpenMode, SyncMode};
-use super::file::{GUARD_FORMAT, GUARD_SEGMENT, kind, put_frame, segment_path};
+use super::file::{GUARD_SEGMENT, kind, put_frame, segment_path};
 
-/// Creates or removes the guard in the Raft `folder`. Idempotent.
+/// The earliest release that may open a log. Its value is the format in the head of the guard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(u8)]
+pub enum EarliestRelease {
+    /// Release 0.2.0.
+    V0_2 = 3,
+    /// Release 0.3.0.
+    V0_3 = 4,
+}
+
+/// Writes the guard in the Raft `folder`, or removes it if any release may open the log. Idempotent.
 ///
 /// # Errors
 /// If the change cannot be made durable.
-pub fn set_downgrade_guard(disk: &dyn LogFileSystem, folder: &Path, is_needed: bool) -> io::Result<()> {
+pub fn set_downgrade_guard(disk: &dyn LogFileSystem, folder: &Path, earliest: Option<EarliestRelease>) -> io::Result<()> {
     let folder = folder.join(LOG);
     let path = segment_path(&folder, GUARD_SEGMENT);
-    if is_needed {
+    if let Some(release) = earliest {
         let mut head = Vec::new();
-        put_frame(&mut head, kind::HEAD, |out| out.put_u8(GUARD_FORMAT));
+        put_frame(&mut head, kind::HEAD, |out| out.put_u8(release as u8));
         let file = disk.open(&path, OpenMode::Make)?;
         file.write_at(&head, 0)?;
         file.sync(SyncMode::All)?;

@@ -7,6 +7,7 @@
 //! Not here: when files are written (`log::writer`).
 
 use std::io;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -27,8 +28,8 @@ const RECORD_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub const FORMAT: u8 = 2;
 /// Number of the segment of `log::downgrade_guard`. Segments with entries begin at 1.
 pub const GUARD_SEGMENT: u64 = 0;
-/// Format in the head of the guard. A release raises it while it stores data that this one would damage.
-pub const GUARD_FORMAT: u8 = 3;
+/// Formats in the head of the guard that this build accepts. A release adds one if it stores data that earlier ones would damage.
+pub const GUARD_FORMATS: RangeInclusive<u8> = 3..=4;
 
 /// Kinds of records.
 pub mod kind {
@@ -123,8 +124,8 @@ pub fn unsupported_format(disk: &dyn LogFileSystem, folder: &Path) -> io::Result
     let Some(&first) = segments(disk, folder).unwrap_or_default().first() else {
         return Ok(None);
     };
-    for (segment, supported) in [(GUARD_SEGMENT, GUARD_FORMAT), (first, FORMAT)] {
-        if let Some(format) = read_format(disk, &segment_path(folder, segment))?.filter(|format| *format != supported) {
+    for (segment, supported) in [(GUARD_SEGMENT, GUARD_FORMATS), (first, FORMAT..=FORMAT)] {
+        if let Some(format) = read_format(disk, &segment_path(folder, segment))?.filter(|format| !supported.contains(format)) {
             return Ok(Some(format));
         }
     }

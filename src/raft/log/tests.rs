@@ -12,8 +12,8 @@ use parking_lot::Condvar;
 use super::super::CommitError;
 use super::super::types::{Payload, log_id as id};
 use super::disk::{DiskFile, SystemDisk};
-use super::downgrade_guard::set_downgrade_guard;
-use super::file::{FRAME_HEAD, GUARD_FORMAT, GUARD_SEGMENT, kind, put_frame, unsupported_format};
+use super::downgrade_guard::{EarliestRelease, set_downgrade_guard};
+use super::file::{FRAME_HEAD, GUARD_FORMATS, GUARD_SEGMENT, kind, put_frame, unsupported_format};
 use super::hooked_disk::{DiskCall, hooked_disk};
 use super::*;
 
@@ -454,7 +454,10 @@ async fn a_log_opens_with_its_own_downgrade_guard_but_not_with_that_of_a_later_r
     append(&mut store, [entry(1, 0)]).await;
     store.control().stop().await;
 
-    set_downgrade_guard(&SystemDisk, folder.path(), true).unwrap();
+    for release in [EarliestRelease::V0_2, EarliestRelease::V0_3] {
+        set_downgrade_guard(&SystemDisk, folder.path(), Some(release)).unwrap();
+        assert_eq!(unsupported_format(&SystemDisk, &files).unwrap(), None);
+    }
     let head = std::fs::read(&guard).unwrap();
     // A crash may tear the guard.
     for len in [head.len(), FRAME_HEAD, 0] {
@@ -467,7 +470,7 @@ async fn a_log_opens_with_its_own_downgrade_guard_but_not_with_that_of_a_later_r
     }
 
     let mut later = Vec::new();
-    put_frame(&mut later, kind::HEAD, |out| out.push(GUARD_FORMAT + 1));
+    put_frame(&mut later, kind::HEAD, |out| out.push(GUARD_FORMATS.end() + 1));
     std::fs::write(&guard, later).unwrap();
-    assert_eq!(unsupported_format(&SystemDisk, &files).unwrap(), Some(GUARD_FORMAT + 1));
+    assert_eq!(unsupported_format(&SystemDisk, &files).unwrap(), Some(GUARD_FORMATS.end() + 1));
 }

@@ -16,6 +16,7 @@ mod released {
 }
 mod released_failover {
     mod alone {
+        mod downgrade;
         mod jepsen;
         mod mixed;
         mod upgrade;
