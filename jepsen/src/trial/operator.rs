@@ -78,6 +78,9 @@ pub fn undo(set: &TrialSet) -> Result<(), String> {
 
     let script = primary.must("auth/token/create", &json!({}))?["auth"].take();
     let [token, accessor] = ["client_token", "accessor"].map(|field| script[field].as_str().unwrap_or_default());
+    // An earlier time may precede the upgrade, and the earlier release has no history of configurations.
+    let lookup = primary.must("auth/token/lookup", &json!({ "token": token }))?;
+    let issue_time = lookup["data"]["issue_time"].as_str().ok_or("the script's token has no issue time")?;
     let active = primary.await_active()?;
     for path in paths.iter().step_by(2) {
         active.must(path, token, json!({ "data": { "v": "overwritten" } }))?;
@@ -85,7 +88,7 @@ pub fn undo(set: &TrialSet) -> Result<(), String> {
     let disable = Request::new("DELETE", format!("sys/mounts/{ACCIDENT_MOUNT}")).with_token(token);
     active.ask(&disable).filter(|reply| reply.status < 300).ok_or("the mount was not disabled")?;
 
-    set.coffer(&["undo", "-from=-1m", &format!("-accessor={accessor}")])?;
+    set.coffer(&["undo", &format!("-from={issue_time}"), &format!("-accessor={accessor}")])?;
     let has_secret = |site: &Cluster, path: &String| {
         site.active().and_then(|node| node.get(path, &site.token())).is_some_and(|reply| reply.body["data"]["data"]["v"] == *path)
     };
