@@ -5,6 +5,9 @@
 //! few reads. Creating or revoking a lease costs no log entry and causes no conflicts, only one more small row for each quota that counts
 //! it.
 //!
+//! A quota can arrive before its count: by replication, a restore, or the move of a mount. The first request that needs the count then
+//! starts it, so no quota is ever unenforced.
+//!
 //! A lease counts only for the most specific quota: leases with quotas of their own are subtracted from the wider one.
 
 use std::collections::BTreeSet;
@@ -44,6 +47,11 @@ impl CountedQuota {
         let is_in = |folder: &String| path.strip_prefix(LEASES).is_some_and(|lease| lease.starts_with(folder.as_str()));
         is_in(&self.folder) && !self.others.iter().any(is_in)
     }
+
+    /// Returns the folders whose counts make up the count of this quota.
+    fn folders(&self) -> impl Iterator<Item = &String> {
+        std::iter::once(&self.folder).chain(&self.others)
+    }
 }
 
 /// Returns the folder of the leases that are issued at `place`.
@@ -79,11 +87,20 @@ impl Drop for LeaseReservation<'_> {
     }
 }
 
+/// Result of one attempt to reserve slots.
+enum Admission {
+    Reserved,
+    Exhausted,
+    Uncounted,
+}
+
 /// Lease counts of this cluster.
 pub struct LeaseCounts {
     ctx: Arc<NodeContext>,
     /// Rows of leases that running requests create.
     under_way: Mutex<BTreeSet<RowKey>>,
+    /// Held while counts are started or deleted, which takes several log entries.
+    changing: tokio::sync::Mutex<()>,
 }
 
 impl std::fmt::Debug for LeaseCounts {
@@ -95,57 +112,85 @@ impl std::fmt::Debug for LeaseCounts {
 impl LeaseCounts {
     /// Creates an empty set of reservations.
     pub fn new(ctx: Arc<NodeContext>) -> Self {
-        Self { ctx, under_way: Mutex::default() }
+        Self { ctx, under_way: Mutex::default(), changing: tokio::sync::Mutex::default() }
     }
 
     fn under_way(&self) -> MutexGuard<'_, BTreeSet<RowKey>> {
         self.under_way.lock()
     }
 
-    /// Returns the number of leases that count for `quota`. `None` if they aren't counted yet.
+    /// Returns the number of leases that count for `quota`. Lists them if they aren't counted yet, and so works on a standby too.
     ///
     /// # Errors
     /// If storage cannot be read.
-    pub fn of(&self, quota: &CountedQuota) -> Result<Option<u64>, StorageError> {
-        count(self.ctx.store.reader().as_ref(), quota)
+    pub async fn of(&self, quota: &Arc<CountedQuota>) -> Result<u64, EngineError> {
+        let count = match stored_count(&*self.ctx.store.reader(), quota).map_err(BarrierError::from)? {
+            Some(count) => count,
+            None => {
+                let quota = quota.clone();
+                self.scan(move |reader| listed_count(reader, &quota)).await?
+            }
+        };
+        Ok(count.try_into().unwrap_or(0))
     }
 
     /// Reserves slots for `leases`, rows that are about to be written. Without any, only checks for a free slot. `None` if there are too
     /// few.
     ///
     /// # Errors
-    /// If storage cannot be read.
-    pub fn reserve(&self, quota: &CountedQuota, leases: Vec<RowKey>) -> Result<Option<LeaseReservation<'_>>, StorageError> {
-        let mut under_way = self.under_way();
-        let reader = self.ctx.store.reader();
-        if let Some(there) = count(reader.as_ref(), quota)? {
-            let wanted = there + leases.iter().filter(|lease| quota.has(&lease.path)).count().max(1) as u64;
-            // Fast path: usually there are free slots for all reservations, whichever quota they belong to.
-            if wanted + under_way.len() as u64 > quota.rule.max_leases {
-                let mut coming = 0;
-                for lease in under_way.iter().filter(|lease| quota.has(&lease.path)) {
-                    // Some of these leases are already stored and counted.
-                    coming += u64::from(reader.get(lease)?.is_none());
-                }
-                if wanted + coming > quota.rule.max_leases {
-                    return Ok(None);
+    /// If storage cannot be read, or a missing count can't be stored now.
+    pub async fn reserve(&self, quota: &CountedQuota, leases: Vec<RowKey>) -> Result<Option<LeaseReservation<'_>>, EngineError> {
+        loop {
+            match self.try_reserve(quota, &leases).map_err(BarrierError::from)? {
+                Admission::Reserved => return Ok(Some(LeaseReservation { counts: self, leases })),
+                Admission::Exhausted => return Ok(None),
+                Admission::Uncounted => {
+                    for folder in quota.folders() {
+                        // Boxed: the future would make every request larger.
+                        Box::pin(self.begin(folder)).await?;
+                    }
                 }
             }
         }
-        under_way.extend(leases.iter().cloned());
-        Ok(Some(LeaseReservation { counts: self, leases }))
     }
 
-    /// Starts counting the leases in `folder`, including existing ones.
+    fn try_reserve(&self, quota: &CountedQuota, leases: &[RowKey]) -> Result<Admission, StorageError> {
+        let mut under_way = self.under_way();
+        let reader = self.ctx.store.reader();
+        let Some(stored) = stored_count(&*reader, quota)? else { return Ok(Admission::Uncounted) };
+        let requested = leases.iter().filter(|lease| quota.has(&lease.path)).count().max(1);
+        let wanted = u64::try_from(stored).unwrap_or(0) + requested as u64;
+        // Fast path: usually there are free slots for all reservations, whichever quota they belong to.
+        if wanted + under_way.len() as u64 > quota.rule.max_leases {
+            let mut coming = 0;
+            for lease in under_way.iter().filter(|lease| quota.has(&lease.path)) {
+                // Some of these leases are already stored and counted.
+                coming += u64::from(reader.get(lease)?.is_none());
+            }
+            if wanted + coming > quota.rule.max_leases {
+                return Ok(Admission::Exhausted);
+            }
+        }
+        under_way.extend(leases.iter().cloned());
+        Ok(Admission::Reserved)
+    }
+
+    /// Starts counting the leases in `folder`, including existing ones, unless they are counted.
     ///
     /// # Errors
     /// If the count can't be stored now.
     pub async fn begin(&self, folder: &str) -> Result<(), EngineError> {
-        let (count, before) = (lease_count(folder), keys::leases_before(folder));
-        if self.ctx.store.get(&before).map_err(BarrierError::from)?.is_some() {
+        let _changing = self.changing.lock().await;
+        let reader = self.ctx.store.reader();
+        if !is_counting(&*reader).map_err(BarrierError::from)? {
+            // Any remaining counts have missed changes.
+            self.delete_except(&BTreeSet::new()).await?;
+        } else if stored_in(&*reader, folder).map_err(BarrierError::from)?.is_some() {
             return Ok(());
         }
+        let (count, before) = (lease_count(folder), keys::leases_before(folder));
         let begun = self.ctx.write(|txn| {
+            txn.delete(before.clone());
             for row in [lease_count(""), count.clone()] {
                 // An existing count changes all the time, so don't make the write depend on it.
                 if txn.reader().get(&row).map_err(BarrierError::from)?.is_none() && !txn.exists(&row)? {
@@ -154,18 +199,12 @@ impl LeaseCounts {
             }
             Ok(())
         });
-        begun.await.map_err(EngineError::from)?;
+        begun.await?;
         // One read view has both the leases and how many were added since their count began.
-        let reader = self.ctx.store.reader();
-        let [local, shared] = portable::SCOPES.map(|scope| KeyPrefix::new(scope, format!("{LEASES}{folder}")));
-        let there = run_blocking(move || {
-            let leases = names(&*reader, &local)? + names(&*reader, &shared)?;
-            Ok::<_, StorageError>(leases - number(&*reader, &count)?.unwrap_or(0))
-        });
-        let there = there.await.map_err(|_| EngineError::Internal("leases were not counted".to_owned()))?;
-        let there = encode_lease_count(there.map_err(BarrierError::from)?);
+        let folder = folder.to_owned();
+        let initial = self.scan(move |reader| Ok(listed_in(reader, &folder)? - number(reader, &count)?.unwrap_or(0))).await?;
         let written = self.ctx.write(|txn| {
-            txn.put_raw(before.clone(), there.clone());
+            txn.put_raw(before.clone(), encode_lease_count(initial));
             Ok(())
         });
         written.await.map_err(EngineError::from)
@@ -176,6 +215,11 @@ impl LeaseCounts {
     /// # Errors
     /// See [`WriteError`].
     pub async fn keep(&self, folders: &BTreeSet<String>) -> Result<(), WriteError> {
+        let _changing = self.changing.lock().await;
+        self.delete_except(folders).await
+    }
+
+    async fn delete_except(&self, folders: &BTreeSet<String>) -> Result<(), WriteError> {
         let counted = self.ctx.store.reader().list(&KeyPrefix::new(Scope::Local, &*lease_count("").path), None, usize::MAX);
         let start = lease_count("").path.len();
         let counted = counted.map_err(BarrierError::from)?;
@@ -189,23 +233,50 @@ impl LeaseCounts {
         });
         written.await
     }
+
+    /// Runs `count` on one read view, in the blocking pool.
+    async fn scan(&self, count: impl FnOnce(&dyn ReadView) -> Result<i64, StorageError> + Send + 'static) -> Result<i64, EngineError> {
+        let reader = self.ctx.store.reader();
+        let counted = run_blocking(move || count(&*reader)).await;
+        let counted = counted.map_err(|_| EngineError::Internal("leases were not counted".to_owned()))?;
+        Ok(counted.map_err(BarrierError::from)?)
+    }
 }
 
 fn number(reader: &dyn ReadView, row: &RowKey) -> Result<Option<i64>, StorageError> {
     Ok(reader.get(row)?.map(|stored| decode_lease_count(&stored.value)))
 }
 
-fn in_folder(reader: &dyn ReadView, folder: &str) -> Result<Option<i64>, StorageError> {
+/// Reports whether the state machine updates any count.
+fn is_counting(reader: &dyn ReadView) -> Result<bool, StorageError> {
+    Ok(reader.get(&lease_count(""))?.is_some())
+}
+
+fn stored_in(reader: &dyn ReadView, folder: &str) -> Result<Option<i64>, StorageError> {
     let Some(before) = number(reader, &keys::leases_before(folder))? else { return Ok(None) };
     Ok(number(reader, &lease_count(folder))?.map(|since| before + since))
 }
 
-fn count(reader: &dyn ReadView, quota: &CountedQuota) -> Result<Option<u64>, StorageError> {
-    let Some(mut count) = in_folder(reader, &quota.folder)? else { return Ok(None) };
-    for other in &quota.others {
-        count -= in_folder(reader, other)?.unwrap_or(0);
+/// `None` unless all folders of `quota` are counted.
+fn stored_count(reader: &dyn ReadView, quota: &CountedQuota) -> Result<Option<i64>, StorageError> {
+    if !is_counting(reader)? {
+        return Ok(None);
     }
-    Ok(Some(count.try_into().unwrap_or(0)))
+    let Some(mut count) = stored_in(reader, &quota.folder)? else { return Ok(None) };
+    for other in &quota.others {
+        let Some(inner) = stored_in(reader, other)? else { return Ok(None) };
+        count -= inner;
+    }
+    Ok(Some(count))
+}
+
+fn listed_in(reader: &dyn ReadView, folder: &str) -> Result<i64, StorageError> {
+    portable::SCOPES.into_iter().map(|scope| names(reader, &KeyPrefix::new(scope, format!("{LEASES}{folder}")))).sum()
+}
+
+fn listed_count(reader: &dyn ReadView, quota: &CountedQuota) -> Result<i64, StorageError> {
+    let inner = quota.others.iter().map(|other| listed_in(reader, other)).sum::<Result<i64, _>>()?;
+    Ok(listed_in(reader, &quota.folder)? - inner)
 }
 
 /// Returns the number of rows.

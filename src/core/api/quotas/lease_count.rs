@@ -6,13 +6,13 @@ use super::{QuotasApi, name, target};
 use crate::access::quota::leases::folder;
 use crate::access::quota::rules::LeaseCount;
 use crate::base::keys;
-use coffer_barrier::{BarrierError, Txn};
+use coffer_barrier::Txn;
 use coffer_sdk::{Call, EngineError, Field, FieldType, Reply};
 
 pub(super) const FIELDS: &[Field] =
     &[Field::new("max_leases", FieldType::Integer, "Maximum number of leases that exist at the same time. Required.")];
 
-/// Counts existing leases before the response, so that the quota is enforced from then on.
+/// Counts existing leases before the quota applies, so that logins need not wait for that.
 pub(super) async fn write(api: &QuotasApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let (name, data) = (name(call)?, call.data());
     let max_leases = data.integer("max_leases")?.and_then(|max| u64::try_from(max).ok()).filter(|max| *max > 0);
@@ -31,19 +31,21 @@ pub(super) async fn write(api: &QuotasApi, call: &Call<'_>, txn: &mut Txn) -> Re
     target::written(api, &rule.place, rule.inheritable)
 }
 
-pub(super) fn read(api: &QuotasApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+pub(super) async fn read(api: &QuotasApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let name = name(call)?;
     let Some(rule) = txn.get_json::<LeaseCount>(&keys::lease_count_quota(name))? else { return Ok(Reply::not_found()) };
-    let rules = api.quotas.rules();
-    let quota = rules.lease_counts.get(name);
-    let counter = quota.map(|quota| api.quotas.leases.of(quota)).transpose().map_err(BarrierError::from)?.flatten();
+    let quota = api.quotas.rules().lease_counts.get(name).cloned();
+    let counter = match quota {
+        Some(quota) => api.quotas.leases.of(&quota).await?,
+        None => 0,
+    };
     Ok(Reply::json(json!({
         "type": "lease-count",
         "name": name,
         "path": rule.place.path(),
         "role": rule.place.role,
         "max_leases": rule.max_leases,
-        "counter": counter.unwrap_or(0),
+        "counter": counter,
         "inheritable": rule.inheritable,
     })))
 }

@@ -95,8 +95,13 @@ static ENDPOINTS: &[Endpoint] = &[
         SyncHandler(|_, _, txn| list(txn, &keys::lease_count_quotas())),
     )
     .id("lease-count-quotas-list"),
-    Endpoint::new("quotas/lease-count/*name", &[Read], "Returns a lease count quota.", SyncHandler(lease_count::read))
-        .id("lease-count-quotas-read"),
+    Endpoint::new(
+        "quotas/lease-count/*name",
+        &[Read],
+        "Returns a lease count quota.",
+        AsyncHandler(|api, call, txn| Box::pin(lease_count::read(api, call, txn))),
+    )
+    .id("lease-count-quotas-read"),
     Endpoint::new(
         "quotas/lease-count/*name",
         &[Update],

@@ -7,12 +7,13 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 
 use crate::access::quota::QuotaManager;
-use crate::base::{RequestError, Response};
-use crate::testing::TestCore;
+use crate::base::{RequestError, Response, keys};
+use crate::testing::{TestCore, eventually};
 use crate::{RateLimitDecision, RateLimitResult};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::{EngineError, EngineKind, Operation};
-use coffer_types::Secret;
+use coffer_state_machine::lease_count;
+use coffer_types::{RowKey, Secret};
 
 static KINDS: LazyLock<Vec<&'static EngineKind>> = LazyLock::new(|| [coffer_engines::ALL, coffer_auth::ALL].concat());
 
@@ -219,7 +220,7 @@ async fn a_lease_count_quota_limits_the_number_of_leases() {
     assert_eq!(counter(&test, "up").await, 3);
     // Another node continues with the same counts.
     let other = QuotaManager::new(test.node.context.clone());
-    assert_eq!(other.leases.of(other.rules().lease_counts.all().next().unwrap()).unwrap(), Some(3));
+    assert_eq!(other.leases.of(other.rules().lease_counts.get("up").unwrap()).await.unwrap(), 3);
     for ended in [first, second] {
         test.call_as(&ended, Update, "auth/token/revoke-self", Value::Null).await.unwrap();
     }
@@ -228,6 +229,41 @@ async fn a_lease_count_quota_limits_the_number_of_leases() {
     // The limit holds for parallel requests too.
     let made = join_all((0..6).map(|_| login(&test, "ann"))).await.iter().filter(|made| made.is_ok()).count();
     assert_eq!((made, counter(&test, "up").await), (2, 3));
+}
+
+/// Deletes `rows` of lease counts. A quota lacks them after a restore, a move of its mount, or its arrival at a secondary.
+async fn delete_counts(test: &TestCore, rows: &[RowKey]) {
+    let deleted = test.node.context.write_each(rows, |txn, row| {
+        txn.delete(row.clone());
+        Ok(())
+    });
+    deleted.await.unwrap();
+}
+
+#[tokio::test]
+async fn a_quota_is_enforced_while_any_row_of_its_count_is_missing() {
+    let (root, since, before) = (lease_count(""), lease_count("id/auth/up/"), keys::leases_before("id/auth/up/"));
+    for missing in [vec![root.clone(), since.clone(), before.clone()], vec![root], vec![since], vec![before]] {
+        let test = ready().await;
+        login(&test, "ann").await.unwrap();
+        test.call(Update, "sys/quotas/lease-count/up", json!({ "max_leases": 4, "path": "auth/up" })).await.unwrap();
+        login(&test, "ann").await.unwrap();
+        delete_counts(&test, &missing).await;
+        assert_eq!(counter(&test, "up").await, 2, "without {missing:?}");
+        let admitted = join_all((0..6).map(|_| login(&test, "ann"))).await.iter().flatten().count();
+        assert_eq!((admitted, counter(&test, "up").await), (2, 4), "without {missing:?}");
+    }
+}
+
+#[tokio::test]
+async fn leases_of_an_inner_quota_without_a_count_do_not_exhaust_the_outer_one() {
+    let test = ready().await;
+    test.call(Update, "sys/quotas/lease-count/up", json!({ "max_leases": 1, "path": "auth/up" })).await.unwrap();
+    test.call(Update, "sys/quotas/lease-count/ann", json!({ "max_leases": 5, "path": "auth/up/login/ann" })).await.unwrap();
+    login(&test, "ann").await.unwrap();
+    delete_counts(&test, &[keys::leases_before("id/auth/up/login/ann/")]).await;
+    assert_eq!(counter(&test, "up").await, 0);
+    login(&test, "eve").await.unwrap();
 }
 
 #[tokio::test]
@@ -295,12 +331,7 @@ async fn leases_without_a_quota_are_not_counted() {
     test.call(Update, "sys/quotas/lease-count/up", json!({ "max_leases": 5, "path": "auth/up" })).await.unwrap();
     let rows =
         || test.node.store.reader().list(&coffer_types::KeyPrefix::new(coffer_types::Scope::Local, "sys/lease/count"), None, 100).unwrap();
-    assert_eq!(rows().len(), 3, "{:?}", rows());
+    eventually("the leases are counted", || rows().len() == 3).await;
     test.call(Delete, "sys/quotas/lease-count/up", Value::Null).await.unwrap();
-    let gone = async {
-        while !rows().is_empty() {
-            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(std::time::Duration::from_secs(10), gone).await.unwrap();
+    eventually("the counts are deleted", || rows().is_empty()).await;
 }

@@ -23,7 +23,7 @@ impl Stages {
         mut txn: Txn,
         row_lock: &mut RowLockGuard,
     ) -> Result<Attempt<()>, RequestError> {
-        let _reservation = self.reserve_leases(request, response, &mut txn)?;
+        let _reservation = self.reserve_leases(request, response, &mut txn).await?;
         let writes = !txn.is_read_only();
         if writes && self.history.config().is_enabled() {
             txn.history_notes().author = author_of(&request.identity.caller);

@@ -6,7 +6,7 @@ use crate::access::quota::metrics;
 use crate::access::token::entry::{read_entry, write_entry};
 use crate::base::{Response, keys, portable};
 use crate::pipeline::prepare::AuthorizedRequest;
-use coffer_barrier::{BarrierError, Txn};
+use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
 use coffer_types::RowKey;
 
@@ -15,7 +15,7 @@ impl Stages {
     ///
     /// # Errors
     /// If the quota is exhausted.
-    pub(super) fn reserve_leases(
+    pub(super) async fn reserve_leases(
         &self,
         request: &AuthorizedRequest<'_>,
         response: &Response,
@@ -41,7 +41,7 @@ impl Stages {
             return Ok(None);
         }
         let Some(quota) = quota else { return Ok(None) };
-        if let Some(reservation) = self.quotas.leases.reserve(quota, leases).map_err(BarrierError::from)? {
+        if let Some(reservation) = self.quotas.leases.reserve(quota, leases).await? {
             return Ok(Some(reservation));
         }
         metrics::too_many_leases(&quota.name);
