@@ -6,7 +6,7 @@
 //! it.
 //!
 //! A quota can arrive before its count: by replication, a restore, or the move of a mount. The first request that needs the count then
-//! starts it, so no quota is ever unenforced.
+//! starts it, and waits.
 //!
 //! A lease counts only for the most specific quota: leases with quotas of their own are subtracted from the wider one.
 
@@ -87,8 +87,7 @@ impl Drop for LeaseReservation<'_> {
     }
 }
 
-/// Result of one attempt to reserve slots.
-enum Admission {
+enum ReserveOutcome {
     Reserved,
     Exhausted,
     Uncounted,
@@ -119,19 +118,24 @@ impl LeaseCounts {
         self.under_way.lock()
     }
 
-    /// Returns the number of leases that count for `quota`. Lists them if they aren't counted yet, and so works on a standby too.
+    /// Returns the number of leases that count for `quota`. `None` if they aren't counted yet.
     ///
     /// # Errors
     /// If storage cannot be read.
-    pub async fn of(&self, quota: &Arc<CountedQuota>) -> Result<u64, EngineError> {
-        let count = match stored_count(&*self.ctx.store.reader(), quota).map_err(BarrierError::from)? {
-            Some(count) => count,
-            None => {
-                let quota = quota.clone();
-                self.scan(move |reader| listed_count(reader, &quota)).await?
-            }
-        };
-        Ok(count.try_into().unwrap_or(0))
+    pub fn of(&self, quota: &CountedQuota) -> Result<Option<u64>, StorageError> {
+        stored_count(&*self.ctx.store.reader(), quota)
+    }
+
+    /// As [`Self::of`], but lists the leases if they aren't counted yet. Writes nothing, so a standby may call it.
+    ///
+    /// # Errors
+    /// If storage cannot be read.
+    pub async fn count_or_list(&self, quota: Arc<CountedQuota>) -> Result<u64, EngineError> {
+        if let Some(count) = self.of(&quota).map_err(BarrierError::from)? {
+            return Ok(count);
+        }
+        let listed = self.scan(move |reader| listed_count(reader, &quota)).await?;
+        Ok(listed.try_into().unwrap_or(0))
     }
 
     /// Reserves slots for `leases`, rows that are about to be written. Without any, only checks for a free slot. `None` if there are too
@@ -142,9 +146,9 @@ impl LeaseCounts {
     pub async fn reserve(&self, quota: &CountedQuota, leases: Vec<RowKey>) -> Result<Option<LeaseReservation<'_>>, EngineError> {
         loop {
             match self.try_reserve(quota, &leases).map_err(BarrierError::from)? {
-                Admission::Reserved => return Ok(Some(LeaseReservation { counts: self, leases })),
-                Admission::Exhausted => return Ok(None),
-                Admission::Uncounted => {
+                ReserveOutcome::Reserved => return Ok(Some(LeaseReservation { counts: self, leases })),
+                ReserveOutcome::Exhausted => return Ok(None),
+                ReserveOutcome::Uncounted => {
                     for folder in quota.folders() {
                         // Boxed: the future would make every request larger.
                         Box::pin(self.begin(folder)).await?;
@@ -154,12 +158,12 @@ impl LeaseCounts {
         }
     }
 
-    fn try_reserve(&self, quota: &CountedQuota, leases: &[RowKey]) -> Result<Admission, StorageError> {
+    fn try_reserve(&self, quota: &CountedQuota, leases: &[RowKey]) -> Result<ReserveOutcome, StorageError> {
         let mut under_way = self.under_way();
         let reader = self.ctx.store.reader();
-        let Some(stored) = stored_count(&*reader, quota)? else { return Ok(Admission::Uncounted) };
+        let Some(stored) = stored_count(&*reader, quota)? else { return Ok(ReserveOutcome::Uncounted) };
         let requested = leases.iter().filter(|lease| quota.has(&lease.path)).count().max(1);
-        let wanted = u64::try_from(stored).unwrap_or(0) + requested as u64;
+        let wanted = stored + requested as u64;
         // Fast path: usually there are free slots for all reservations, whichever quota they belong to.
         if wanted + under_way.len() as u64 > quota.rule.max_leases {
             let mut coming = 0;
@@ -168,11 +172,11 @@ impl LeaseCounts {
                 coming += u64::from(reader.get(lease)?.is_none());
             }
             if wanted + coming > quota.rule.max_leases {
-                return Ok(Admission::Exhausted);
+                return Ok(ReserveOutcome::Exhausted);
             }
         }
         under_way.extend(leases.iter().cloned());
-        Ok(Admission::Reserved)
+        Ok(ReserveOutcome::Reserved)
     }
 
     /// Starts counting the leases in `folder`, including existing ones, unless they are counted.
@@ -258,7 +262,7 @@ fn stored_in(reader: &dyn ReadView, folder: &str) -> Result<Option<i64>, Storage
 }
 
 /// `None` unless all folders of `quota` are counted.
-fn stored_count(reader: &dyn ReadView, quota: &CountedQuota) -> Result<Option<i64>, StorageError> {
+fn stored_count(reader: &dyn ReadView, quota: &CountedQuota) -> Result<Option<u64>, StorageError> {
     if !is_counting(reader)? {
         return Ok(None);
     }
@@ -267,7 +271,7 @@ fn stored_count(reader: &dyn ReadView, quota: &CountedQuota) -> Result<Option<i6
         let Some(inner) = stored_in(reader, other)? else { return Ok(None) };
         count -= inner;
     }
-    Ok(Some(count))
+    Ok(Some(count.try_into().unwrap_or(0)))
 }
 
 fn listed_in(reader: &dyn ReadView, folder: &str) -> Result<i64, StorageError> {

@@ -44,7 +44,7 @@ impl ActiveNodeService for LeaseCountService {
                 if let Err(error) = quotas.update_counts().await {
                     tracing::warn!(%error, "leases are not counted for all quotas yet");
                 }
-                quotas.report_counts(&mut reported).await;
+                quotas.report_counts(&mut reported);
                 tokio::time::sleep(PAUSE).await;
                 // Both a change and the timeout lead to a complete check.
                 let _ = tokio::time::timeout(CHECK_INTERVAL, quotas.rules.changed()).await;
@@ -74,12 +74,12 @@ impl QuotaManager {
         self.leases.keep(&folders).await.map_err(EngineError::from)
     }
 
-    async fn report_counts(&self, reported: &mut BTreeSet<String>) {
-        let quotas: Vec<_> = self.rules().lease_counts.all().cloned().collect();
-        let names: BTreeSet<String> = quotas.iter().map(|quota| quota.name.clone()).collect();
+    fn report_counts(&self, reported: &mut BTreeSet<String>) {
+        let rules = self.rules();
+        let names: BTreeSet<String> = rules.lease_counts.all().map(|quota| quota.name.clone()).collect();
         reported.difference(&names).for_each(|gone| metrics::forget(gone));
-        for quota in &quotas {
-            if let Ok(count) = self.leases.of(quota).await {
+        for quota in rules.lease_counts.all() {
+            if let Ok(Some(count)) = self.leases.of(quota) {
                 metrics::counted(&quota.name, count, quota.rule.max_leases);
             }
         }

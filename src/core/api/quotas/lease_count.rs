@@ -36,7 +36,7 @@ pub(super) async fn read(api: &QuotasApi, call: &Call<'_>, txn: &mut Txn) -> Res
     let Some(rule) = txn.get_json::<LeaseCount>(&keys::lease_count_quota(name))? else { return Ok(Reply::not_found()) };
     let quota = api.quotas.rules().lease_counts.get(name).cloned();
     let counter = match quota {
-        Some(quota) => api.quotas.leases.of(&quota).await?,
+        Some(quota) => api.quotas.leases.count_or_list(quota).await?,
         None => 0,
     };
     Ok(Reply::json(json!({

@@ -220,7 +220,7 @@ async fn a_lease_count_quota_limits_the_number_of_leases() {
     assert_eq!(counter(&test, "up").await, 3);
     // Another node continues with the same counts.
     let other = QuotaManager::new(test.node.context.clone());
-    assert_eq!(other.leases.of(other.rules().lease_counts.get("up").unwrap()).await.unwrap(), 3);
+    assert_eq!(other.leases.of(other.rules().lease_counts.all().next().unwrap()).unwrap(), Some(3));
     for ended in [first, second] {
         test.call_as(&ended, Update, "auth/token/revoke-self", Value::Null).await.unwrap();
     }
@@ -331,7 +331,9 @@ async fn leases_without_a_quota_are_not_counted() {
     test.call(Update, "sys/quotas/lease-count/up", json!({ "max_leases": 5, "path": "auth/up" })).await.unwrap();
     let rows =
         || test.node.store.reader().list(&coffer_types::KeyPrefix::new(coffer_types::Scope::Local, "sys/lease/count"), None, 100).unwrap();
-    eventually("the leases are counted", || rows().len() == 3).await;
+    let limit = std::time::Duration::from_secs(10);
+    // The service may delete the count before the quota commits, and starts it again in its next pass.
+    tokio::time::timeout(limit, eventually("the leases are counted", || rows().len() == 3)).await.unwrap();
     test.call(Delete, "sys/quotas/lease-count/up", Value::Null).await.unwrap();
-    eventually("the counts are deleted", || rows().is_empty()).await;
+    tokio::time::timeout(limit, eventually("the counts are deleted", || rows().is_empty())).await.unwrap();
 }
