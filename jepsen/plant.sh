@@ -7,7 +7,7 @@ set -euo pipefail
 into=${1:?usage: jepsen/plant.sh FOLDER}
 into=$(realpath -m "$into")
 # Files that are not in the tree are removed from it.
-[ ! -e "$into" ] || [ -e "$into/src/chaos/bugs.rs" ] || { echo "$into is there, and is no copy that this made: name another folder" >&2; exit 1; }
+[ ! -e "$into" ] || [ -e "$into/src/foundation/chaos/bugs.rs" ] || { echo "$into is there, and is no copy that this made: name another folder" >&2; exit 1; }
 cd "$(dirname "$0")/.."
 bugs=$PWD/jepsen/bugs
 fresh=$(mktemp -d)
@@ -18,17 +18,17 @@ cd "$fresh"
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)
 sed -i "0,/^version = \"$version\"/s//version = \"$version+planted\"/" Cargo.toml
 sed -i "/^name = \"\(coffer\|jepsen\)/{n;s/\"$version\"/\"$version+planted\"/}" Cargo.lock
-cp "$bugs/switch.rs" src/chaos/bugs.rs
-for crate in src/*/Cargo.toml; do
+cp "$bugs/switch.rs" src/foundation/chaos/bugs.rs
+for crate in src/core/Cargo.toml src/*/*/Cargo.toml; do
   grep -q '^coffer-chaos\|^name = "coffer-chaos"' "$crate" || sed -i 's/^\[dependencies\]$/&\ncoffer-chaos.workspace = true/' "$crate"
 done
-printf '\n#[macro_use]\nmod bugs;\npub use bugs::is_planted;\n' >>src/chaos/lib.rs
+printf '\n#[macro_use]\nmod bugs;\npub use bugs::is_planted;\n' >>src/foundation/chaos/lib.rs
 for bug in "$bugs"/*.patch; do
   # Outside any repository, or git would look for the files there.
   GIT_CEILING_DIRECTORIES=$(dirname "$fresh") git apply -C1 "$bug" || { echo "$(basename "$bug") no longer fits: write it anew" >&2; exit 1; }
 done
 # With -C only what differs is written, and so is newer than what was compiled. First what a copy is known by.
-install -C -D -m 755 src/chaos/bugs.rs "$into/src/chaos/bugs.rs"
+install -C -D -m 755 src/foundation/chaos/bugs.rs "$into/src/foundation/chaos/bugs.rs"
 find . -type d | while IFS= read -r folder; do
   mkdir -p "$into/$folder"
   find "$folder" -maxdepth 1 -type f -exec install -C -m 755 -t "$into/$folder" {} +

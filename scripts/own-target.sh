@@ -6,7 +6,7 @@ set -euo pipefail
 cd -P "$(dirname "$0")/.."
 
 # A copy with planted bugs has its own version, and so its own files there.
-[ ! -e src/chaos/bugs.rs ] || exit 0
+[ ! -e src/foundation/chaos/bugs.rs ] || exit 0
 owner=${CARGO_TARGET_DIR:?the Makefile sets it}/checkout
 former=$(cat "$owner" 2>/dev/null || true)
 [ "$former" != "$PWD" ] || exit 0

@@ -14,9 +14,14 @@ while IFS=/ read -r top folder rest; do
     *.md) ;;
     src/server/* | src/*.rs/) filters+=('package(=coffer) & kind(lib)') ;;
     src/*)
-      [ -e "src/$folder/Cargo.toml" ] || continue
-      selection+=("--package=coffer-${folder//_/-}")
-      filters+=("package(=coffer-${folder//_/-})")
+      crate=$folder
+      [ "$folder" = core ] || { crate=${rest%%/*} && [ -e "src/$folder/$crate/Cargo.toml" ]; } || continue
+      selection+=("--package=coffer-${crate//_/-}")
+      filters+=("package(=coffer-${crate//_/-})")
+      ;;
+    tests/kit/*)
+      selection+=(--package=coffer-testkit)
+      filters+=('package(=coffer-testkit)')
       ;;
     jepsen/src/*)
       selection+=(--package=jepsen)

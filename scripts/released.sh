@@ -28,7 +28,7 @@ profile='/^\[profile\.dev/,/^\[profile\.release/'
 mv "$source/Cargo.new" "$source/Cargo.toml"
 
 # Today's build script finds the compiled RocksDB, if its version is the same.
-[ ! -e "$source/src/storage/build.rs" ] || cp src/storage/build.rs "$source/src/storage"
+[ ! -e "$source/src/storage/build.rs" ] || cp src/store/storage/build.rs "$source/src/storage"
 
 # Enable today's features of the dependencies, so that their compiled crates are reused. The release keeps its own versions.
 features() { (cd "$1" && cargo tree --quiet --locked --prefix=none --edges=normal,no-proc-macro --format='{p} {f}' | sed 's/ (\*)//' | sort -u); }

@@ -1,23 +1,18 @@
 //! Coffer: a clustered, encrypted secrets store with performance replication that speaks the Vault API.
 //!
-//! Each layer is a crate. Lowest first; each uses only those before it:
+//! Each folder of `src` imports only those below it:
 //!
-//! | folder | what |
-//! | --- | --- |
-//! | [`types`], [`pool`], [`chaos`] | shared types; blocking work; fault injection, in test builds only |
-//! | [`crypto`], [`state_machine`], [`telemetry`] | cryptography; effects of log entries; logs and metrics |
-//! | [`template`] | the engine for `{{ }}` templates |
-//! | [`snapshot`], [`migrate`], [`config_file`] | snapshot files; backups of Vault and OpenBao; configuration files |
-//! | [`sites`] | the rules between sites: roles, promotions, confirmations |
-//! | [`storage`] | rows: scopes, read views, atomic commit |
-//! | [`barrier`] | encryption of all stored values |
-//! | [`sdk`], [`raft`], [`failover`] | the interface of engines; consensus among nodes; consensus among sites |
-//! | [`engines`], [`auth`], [`audit`], [`replication`] | secrets engines, auth methods, audit devices, replication between clusters |
-//! | [`core`] | the request pipeline: authorization, mounts, tokens, leases |
-//! | [`ui`] | the web page |
-//! | [`http`], [`cluster`], [`cli`] | the API, connections between nodes, the command line |
-//! | [`agent`] | logs in, writes secrets into files, and proxies requests, for applications without a client |
-//! | [`server`] | configuration, startup and shutdown |
+//! | Folder | Crates | Task |
+//! | --- | --- | --- |
+//! | [`server`] | this one | the process: configuration, startup and shutdown |
+//! | `net` | [`http`], [`cluster`] | the API, and connections between nodes |
+//! | [`core`] | | one node: the request pipeline, authorization, mounts, tokens, leases, its part in the set |
+//! | `clients` | [`cli`], [`agent`], [`ui`] | the command line, agent and proxy, the web page |
+//! | `sites` | [`rules`], [`shipping`], [`failover`] | roles and promotions, log shipping, consensus among sites |
+//! | `mounts` | [`sdk`], [`engines`], [`auth`], [`audit`] | secrets engines, auth methods, audit devices, and their interface |
+//! | `store` | [`state_machine`], [`storage`], [`barrier`], [`raft`] | rows, their encryption, and consensus among nodes |
+//! | `formats` | [`snapshot`], [`vault_backup`], [`config_file`], [`template`] | files and messages |
+//! | `foundation` | [`types`], [`crypto`], [`tls`], [`telemetry`], [`pool`], [`chaos`] | what all others share |
 
 pub use coffer_agent as agent;
 pub use coffer_audit as audit;
@@ -32,12 +27,11 @@ pub use coffer_crypto as crypto;
 pub use coffer_engines as engines;
 pub use coffer_failover as failover;
 pub use coffer_http as http;
-pub use coffer_migrate as migrate;
 pub use coffer_pool as pool;
 pub use coffer_raft as raft;
-pub use coffer_replication as replication;
+pub use coffer_rules as rules;
 pub use coffer_sdk as sdk;
-pub use coffer_sites as sites;
+pub use coffer_shipping as shipping;
 pub use coffer_snapshot as snapshot;
 pub use coffer_state_machine as state_machine;
 pub use coffer_storage as storage;
@@ -46,5 +40,6 @@ pub use coffer_template as template;
 pub use coffer_tls as tls;
 pub use coffer_types as types;
 pub use coffer_ui as ui;
+pub use coffer_vault_backup as vault_backup;
 
 pub mod server;

@@ -20,7 +20,7 @@ pub mod node;
 mod node_service;
 mod observer;
 mod pipeline;
-pub mod replication;
+pub mod set;
 pub mod snapshots;
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod testing;
@@ -31,13 +31,13 @@ pub use assembly::CoreDeps;
 pub use base::{AuthInfo, CommitError, NodeContext, NodeState, RequestError, Response, WaitTimes, WrapInfo, WriteError};
 pub use coffer_plugin::PluginFile;
 pub use coffer_raft::Peer as ActiveNode;
-pub use coffer_replication::AuditTrialResult;
+pub use coffer_shipping::AuditTrialResult;
 pub use mounts::Cors;
 pub use node_service::NodeService;
 pub use observer::CoreObserver;
 pub use pipeline::{Arrival, CHROOT_HEADER, OVERLOADED, RateLimitDecision};
-pub use replication::FileReport;
-pub use replication::{
+pub use set::FileReport;
+pub use set::{
     BootstrapPackage, FORWARDED_HEADER, ForwardError, Offer, PeerNodeService, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse,
     RawRequest, RawResponse, RequestServer, SecondaryService, Upstream,
 };
@@ -67,7 +67,7 @@ use node::lifecycle::Lifecycle;
 use node::seal::join::JoinHandler;
 use node::seal::{InitRows, Seal};
 use pipeline::Pipeline;
-use replication::{FeatureUsage, FenceError, HistoryResponse, PromotionAck, PromotionNotice, Replication, SiteState};
+use set::{FeatureUsage, FenceError, HistoryResponse, PromotionAck, PromotionNotice, Replication, SiteState};
 use snapshots::Snapshots;
 
 /// Services of one node, for the layers above.
@@ -191,7 +191,7 @@ impl Core {
     /// Reports whether this is the active node of a cluster that accepts shared writes itself.
     pub fn is_primary(&self) -> bool {
         self.node_state() == NodeState::Active
-            && self.context.permits(coffer_sites::Action::AcceptWrite, coffer_types::Scope::Shared).is_ok()
+            && self.context.permits(coffer_rules::Action::AcceptWrite, coffer_types::Scope::Shared).is_ok()
     }
     /// Reports whether this site could issue and renew portable tokens a moment ago. True in a set without them.
     pub fn can_commit_portable(&self) -> bool {

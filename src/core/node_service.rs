@@ -18,7 +18,7 @@ use crate::mounts::managed_keys::KeyTest;
 use crate::node::authority::follow_authority;
 use crate::node::identity::NodeIdentity;
 use crate::node::seal::Seal;
-use crate::replication::{AuditTrialResult, PeerNodeService};
+use crate::set::{AuditTrialResult, PeerNodeService};
 use coffer_crypto::cert::{ClusterCa, PeerCredentials, PeerId};
 use coffer_plugin::PluginFile;
 use coffer_pool::run_blocking;

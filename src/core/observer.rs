@@ -99,7 +99,7 @@ mod tests {
     use crate::history::HistoryConfig;
     use crate::mounts::{Cors, MountConfig, MountEntry};
     use crate::node::seal::rotate::rotate;
-    use crate::replication::promotions::PromotionRecord;
+    use crate::set::promotions::PromotionRecord;
     use crate::testing::TestCore;
     use coffer_barrier::Txn;
     use coffer_sdk::{Endpoint, Engine, EngineKind, FieldData, MountClass, Operation, open};

@@ -16,7 +16,7 @@ use crate::base::{NodeContext, NodeState, RequestError, Response, RootKey, Unsea
 use crate::node::identity::NodeIdentity;
 use crate::node::seal::join::{JoinClient, JoinTarget};
 use crate::node::seal::{InitRequest, UnsealRequest, UnsealerSet};
-use crate::replication::{
+use crate::set::{
     FenceError, ForwardError, HistoryResponse, PortCheckError, PrimaryClient, PrimaryWriteRequest, PrimaryWriteResponse, PromotionAck,
     PromotionNotice, RawRequest, RawResponse, SiteState, Upstream,
 };
@@ -27,10 +27,10 @@ use coffer_crypto::Entropy;
 use coffer_crypto::entropy::SeededEntropy;
 pub use coffer_raft::SingleNodeLog;
 use coffer_raft::{ApplyObserver, Member};
-use coffer_replication::link::{Duplex, FromPrimary, FromSecondary, Link, LinkError};
-use coffer_replication::{Feed, ReplicationHandle, RetentionPolicy, StreamDeps};
 use coffer_sdk::external::{ConnectionStream, Connector, ExternalError, TlsTrust};
 use coffer_sdk::{ClientConnection, EngineError, EngineKind, FieldData, Operation, Request, Route};
+use coffer_shipping::link::{Duplex, FromPrimary, FromSecondary, Link, LinkError};
+use coffer_shipping::{Feed, ReplicationHandle, RetentionPolicy, StreamDeps};
 use coffer_state_machine::{ApplyOutcome, Command, ReplicationRole, WalLog};
 use coffer_storage::{MemStore, StateStore};
 use coffer_types::{ApiPath, Clock, Generation, RequestId, Secret, Timestamp, WalIndex};
@@ -267,11 +267,7 @@ impl PrimaryClient for NoPrimary {
     async fn unwrap(&self, _: &JoinTarget, _: &Secret<String>, _: &Secret<String>) -> Result<Value, String> {
         Err("there is no primary".to_owned())
     }
-    async fn bootstrap(
-        &self,
-        _: &[String],
-        _: &coffer_crypto::cert::PeerCredentials,
-    ) -> Result<crate::replication::BootstrapPackage, String> {
+    async fn bootstrap(&self, _: &[String], _: &coffer_crypto::cert::PeerCredentials) -> Result<crate::set::BootstrapPackage, String> {
         Err("there is no primary".to_owned())
     }
     async fn look(&self, _: &JoinTarget, _: &str, _: Option<&Secret<String>>) -> Result<Value, String> {

@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn each_flag_of_vault_works_or_is_refused_or_warns() {
-        let lines = include_str!("../cli/vault_flags.txt").lines();
+        let lines = include_str!("../clients/cli/vault_flags.txt").lines();
         for flag in
             lines.filter_map(|line| line.strip_prefix("server:").or_else(|| line.strip_prefix("HTTP:"))).flat_map(str::split_whitespace)
         {

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::replication::Observers;
-use crate::{audit, auth, core, engines, raft, replication};
+use crate::{audit, auth, core, engines, raft, shipping};
 use coffer_cluster::{PrimaryApi, PrimaryLink, SiteClient, SiteDialer, SiteTransport};
 use coffer_core::node::identity::NodeIdentity;
 use coffer_core::node::seal::join::JoinClient;
@@ -20,9 +20,9 @@ use coffer_crypto::Entropy;
 use coffer_http::{self as http, Api};
 use coffer_raft::transport::Transport;
 use coffer_raft::{Consensus, RaftStatus, StartError};
-use coffer_replication::{Feed, RetentionPolicy};
 use coffer_sdk::EngineKind;
 use coffer_sdk::external::Connector;
+use coffer_shipping::{Feed, RetentionPolicy};
 use coffer_state_machine::WalLog;
 use coffer_storage::StateStore;
 use coffer_types::Clock;
@@ -72,9 +72,9 @@ pub struct Assembly {
     /// The API.
     pub api: Api,
     /// Streams of performance replication.
-    pub streams: replication::ReplicationHandle,
+    pub streams: shipping::ReplicationHandle,
     /// The streams of disaster recovery replication.
-    pub dr_streams: replication::ReplicationHandle,
+    pub dr_streams: shipping::ReplicationHandle,
     /// Services for other nodes.
     pub node: Arc<NodeService>,
 }
@@ -113,7 +113,7 @@ impl Assembly {
         let link = PrimaryLink::new(sites.clone(), WalLog::Performance, contact.subscribe());
         let dr_link = PrimaryLink::new(sites.clone(), WalLog::Dr, dr_contact.subscribe());
         let streams_of = |log, link: PrimaryLink, feed: &Arc<Feed>| {
-            let deps = replication::StreamDeps {
+            let deps = shipping::StreamDeps {
                 log,
                 store: store.clone(),
                 raft: raft.clone(),
@@ -123,7 +123,7 @@ impl Assembly {
                 role_key: core::base::keys::replication_role(log),
                 keep,
             };
-            replication::ReplicationHandle::new(deps, feed.clone())
+            shipping::ReplicationHandle::new(deps, feed.clone())
         };
         let streams = streams_of(WalLog::Performance, link.clone(), &feeds[0]);
         let dr_streams = streams_of(WalLog::Dr, dr_link, &feeds[1]);

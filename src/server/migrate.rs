@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::assembly::kinds;
 use coffer_crypto::OsEntropy;
-use coffer_migrate::{BackupError, MigrationReport, UnsealedBackup};
 use coffer_types::{Clock as _, SystemClock};
+use coffer_vault_backup::{BackupError, MigrationReport, UnsealedBackup};
 
 /// Translates `backup`, and writes the snapshot to `snapshot`.
 ///

@@ -27,7 +27,7 @@ use coffer_core::{Core, Upstream};
 use coffer_crypto::entropy::OsEntropy;
 use coffer_http::{Api, BoundListener, Limits, Redaction, TlsFiles, TlsIdentity};
 use coffer_raft::Consensus;
-use coffer_replication::RetentionPolicy;
+use coffer_shipping::RetentionPolicy;
 use coffer_storage::{RocksStore, StateStore};
 use coffer_types::{Clock, NodeId, SystemClock};
 

@@ -10,7 +10,7 @@ use coffer_cluster::PrimaryApi;
 use coffer_core::CoreObserver;
 use coffer_core::node::seal::join::JoinTarget;
 use coffer_raft::ApplyObserver;
-use coffer_replication::Feed;
+use coffer_shipping::Feed;
 use coffer_state_machine::AppliedEntry;
 use coffer_types::Secret;
 

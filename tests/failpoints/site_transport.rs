@@ -10,11 +10,11 @@ use tokio::time::{Instant, sleep};
 
 use coffer_cluster::{Lane, NodeReport, PrimaryApi, SiteClient, SiteConnection, SiteDialer, SiteError, SiteTransport};
 use coffer_core::node::seal::join::JoinTarget;
-use coffer_core::replication::{FenceError, HistoryResponse, PortCheckError, PrimaryClient, PromotionAck, PromotionNotice, SiteState};
+use coffer_core::set::{FenceError, HistoryResponse, PortCheckError, PrimaryClient, PromotionAck, PromotionNotice, SiteState};
 use coffer_core::{BootstrapPackage, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_crypto::cert::{ClusterCa, PeerCredentials, PeerId, SECONDARY_LIFE};
 use coffer_failover::{Envelope, Response};
-use coffer_replication::link::{Duplex, FromPrimary, FromSecondary};
+use coffer_shipping::link::{Duplex, FromPrimary, FromSecondary};
 use coffer_state_machine::WalLog;
 use coffer_types::{Clock, Secret, SystemClock, WalIndex};
 use serde_json::{Value, json};

@@ -15,12 +15,12 @@ use coffer::core::{NodeState, PeerNodeService, RawRequest, RequestServer, Second
 use coffer::crypto::entropy::SeededEntropy;
 use coffer::raft::transport::{IncomingAppends, Receiver};
 use coffer::raft::{Consensus, Member};
-use coffer::replication::RetentionPolicy;
-use coffer::replication::link::{Duplex, LinkError, StreamAcceptor};
 use coffer::server::assembly::{Assembly, NodeDeps};
+use coffer::shipping::RetentionPolicy;
+use coffer::shipping::link::{Duplex, LinkError, StreamAcceptor};
 use coffer::state_machine::WalLog;
 use coffer::types::{Feature, NodeId, Secret, Ttl};
-use coffer::{core, http, raft, replication};
+use coffer::{core, http, raft, shipping};
 use futures::StreamExt;
 use jepsen::operators::testbed::SealConfig;
 use tokio::sync::mpsc;
@@ -188,8 +188,8 @@ struct Services {
     raft: Arc<raft::Raft>,
     core: Arc<core::Core>,
     api: http::Api,
-    streams: replication::ReplicationHandle,
-    dr_streams: replication::ReplicationHandle,
+    streams: shipping::ReplicationHandle,
+    dr_streams: shipping::ReplicationHandle,
     node: Arc<core::NodeService>,
 }
 

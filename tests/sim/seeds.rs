@@ -31,7 +31,7 @@ const SEED_CPU_SECS_MAX: u64 = 600;
 const SEED_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Exists only in a source tree with planted bugs.
-const PLANTED_BUGS_FILE: &str = "src/chaos/bugs.rs";
+const PLANTED_BUGS_FILE: &str = "src/foundation/chaos/bugs.rs";
 
 /// Parsed arguments.
 #[derive(Debug, Default)]

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use coffer::cluster::{Lane, NodeReport, SiteConnection, SiteDialer, SiteError};
-use coffer::core::replication::{FenceError, HistoryResponse, PortCheckError, PromotionAck, PromotionNotice, SiteState};
+use coffer::core::set::{FenceError, HistoryResponse, PortCheckError, PromotionAck, PromotionNotice, SiteState};
 use coffer::core::{BootstrapPackage, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer::crypto::cert::{PeerCredentials, PeerId};
 use coffer::failover::{Envelope, Response};
-use coffer::replication::link::{Duplex, FromPrimary, FromSecondary, LinkError};
+use coffer::shipping::link::{Duplex, FromPrimary, FromSecondary, LinkError};
 use coffer::state_machine::WalLog;
 use coffer::types::WalIndex;
 use futures::StreamExt;

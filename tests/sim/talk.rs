@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use coffer::cluster::NodeReport;
-use coffer::core::replication::{FenceError, HistoryResponse, PromotionAck, PromotionNotice, SiteState};
+use coffer::core::set::{FenceError, HistoryResponse, PromotionAck, PromotionNotice, SiteState};
 use coffer::core::{BootstrapPackage, PrimaryWriteRequest, PrimaryWriteResponse, RawRequest, RawResponse};
 use coffer::failover::{Envelope, Response};
 use coffer::raft::transport::RaftRpc;
-use coffer::replication::link::{FromPrimary, FromSecondary};
+use coffer::shipping::link::{FromPrimary, FromSecondary};
 use coffer::state_machine::WalLog;
 use coffer::types::WalIndex;
 

@@ -16,15 +16,15 @@ const FOLDERS: &[(&str, &[&str])] = &[
     ("node", &["base"]),
     ("snapshots", &["base", "jobs", "access", "mounts", "node"]),
     ("migrate", &["base", "jobs", "access", "audit", "mounts", "node", "snapshots"]),
-    ("replication", &["base", "jobs", "access", "mounts", "history", "node", "snapshots"]),
-    ("audit", &["base", "mounts", "replication"]),
-    ("health", &["base", "jobs", "access", "mounts", "history", "node", "snapshots", "replication", "audit"]),
-    ("api", &["base", "jobs", "access", "mounts", "history", "node", "snapshots", "migrate", "replication", "audit", "health"]),
-    ("pipeline", &["base", "jobs", "access", "mounts", "history", "node", "snapshots", "replication", "audit", "api"]),
+    ("set", &["base", "jobs", "access", "mounts", "history", "node", "snapshots"]),
+    ("audit", &["base", "mounts", "set"]),
+    ("health", &["base", "jobs", "access", "mounts", "history", "node", "snapshots", "set", "audit"]),
+    ("api", &["base", "jobs", "access", "mounts", "history", "node", "snapshots", "migrate", "set", "audit", "health"]),
+    ("pipeline", &["base", "jobs", "access", "mounts", "history", "node", "snapshots", "set", "audit", "api"]),
 ];
 
-/// Modules of `core/replication`. Each may import only those before it.
-const REPLICATION_LAYERS: &[&str] = &[
+/// Modules of `core/set`. Each may import only those before it.
+const SET_LAYERS: &[&str] = &[
     "dry_run",
     "record",
     "protocol",
@@ -98,8 +98,8 @@ fn folders_of_core_import_in_one_direction() {
 }
 
 #[test]
-fn folders_of_replication_import_in_one_direction() {
-    check_layers("replication", REPLICATION_LAYERS);
+fn folders_of_the_set_import_in_one_direction() {
+    check_layers("set", SET_LAYERS);
 }
 
 #[test]

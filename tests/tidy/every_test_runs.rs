@@ -94,7 +94,7 @@ fn tests_behind_a_feature_run_in_a_step_that_enables_it() {
     let (commands, sources) = (commands(), all_sources());
     let mut violations = Vec::new();
     for file in &sources {
-        let package = format!("coffer-{}", file.folder().unwrap_or_default().replace('_', "-"));
+        let package = format!("coffer-{}", file.crate_folder().unwrap_or_default().replace('_', "-"));
         for feature in features_of_tests(&file.text, |name| module_of(&sources, file, name)) {
             if !is_selected(&commands, "--package", &package, Some(&feature)) {
                 violations.push(format!("{}: {feature}", file.name()));

@@ -3,6 +3,7 @@
 mod core_folders;
 mod every_test_runs;
 mod fault_injection;
+mod layers;
 mod performance_page;
 mod shared_target;
 mod suites;
@@ -43,6 +44,10 @@ impl Source {
         let path = self.path.strip_prefix("jepsen").unwrap_or(&self.path);
         let mut parts = path.components().map(|part| part.as_os_str().to_str().unwrap_or_default());
         (parts.next() == Some("src")).then(|| parts.next().unwrap_or_default())
+    }
+    /// Returns the name of the nearest folder with a `Cargo.toml`.
+    fn crate_folder(&self) -> Option<&str> {
+        self.path.ancestors().find(|folder| folder.join("Cargo.toml").exists())?.file_name()?.to_str()
     }
     /// Returns the code without tests, because tests may import any module.
     fn code(&self) -> &str {
@@ -126,7 +131,7 @@ fn tests_start_servers_without_the_cloud_identity_of_the_machine() {
 #[test]
 fn files_are_short() {
     let mut violations = Vec::new();
-    for file in sources("src").into_iter().chain(sources("jepsen/src")) {
+    for file in ["src", "tests/kit", "jepsen/src"].into_iter().flat_map(sources) {
         let lines = file.text.lines().count();
         if lines > LINES_MAX && !LONG.iter().any(|(path, _)| Path::new(path) == file.path) {
             violations.push(format!("{}: {lines} lines", file.name()));
@@ -166,7 +171,7 @@ fn engines_reach_the_machine_only_through_host() {
     // Test support, a socket with a random name, and token files that only `ServerIdentity` names.
     const EXEMPT: [&str; 7] =
         ["sdk/host.rs", "tests", "test_backup.rs", "sdk/openssl.rs", "sdk/conformance", "mongodb/relay.rs", "credentials/local.rs"];
-    let files = ["src/sdk", "src/auth", "src/engines", "src/kerberos"].into_iter().flat_map(sources);
+    let files = ["src/mounts/sdk", "src/mounts/auth", "src/mounts/engines", "src/formats/kerberos"].into_iter().flat_map(sources);
     let files = files.filter(|file| !EXEMPT.iter().any(|part| file.name().contains(part)));
     let violations: Vec<String> =
         files.filter(|file| ACCESS.iter().any(|call| file.code().contains(call))).map(|file| file.name()).collect();
@@ -196,55 +201,32 @@ fn pem_is_decoded_in_one_place() {
     assert!(violations.is_empty(), "use `types::pem` or `tls` instead:\n{}", violations.join("\n"));
 }
 
-/// Returns the crates of this workspace that a folder of `src` depends on outside tests, in the order of its `Cargo.toml`.
-fn dependencies(folder: &str) -> Vec<String> {
-    let manifest = fs::read_to_string(format!("src/{folder}/Cargo.toml")).expect("each layer is a crate");
-    let section = manifest.split("[dependencies]").nth(1).and_then(|rest| rest.split("\n[").next()).unwrap_or_default();
-    let needed = section.lines().filter(|line| !line.contains("optional = true"));
-    let names = needed.filter_map(|line| line.strip_prefix("coffer-")?.split(['.', ' ']).next());
-    names.filter(|name| *name != "chaos").map(|name| name.replace('-', "_")).collect()
-}
-
-#[test]
-fn the_documentation_contains_the_layers() {
-    let page = fs::read_to_string("docs/architecture.md").expect("docs/architecture.md can be read");
-    for folder in fs::read_dir("src").expect("src can be read").map(|entry| entry.expect("its entries can be read").path()) {
-        let name = folder.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        if !folder.is_dir() || name == "server" {
-            continue;
-        }
-        let allowed: Vec<String> = dependencies(name).iter().map(|name| format!("`{name}`")).collect();
-        let row = format!("| `{name}` | {} |", if allowed.is_empty() { "–".to_owned() } else { allowed.join(" ") });
-        assert!(page.contains(&row), "docs/architecture.md lacks the row\n{row}");
-    }
-}
-
 #[test]
 fn unauthenticated_engine_paths_are_a_fixed_list() {
     // The web page and the API description use this type without declaring such paths.
     const ANYONE: &[&str] = &[
-        "src/auth/approle/mod.rs",
-        "src/auth/aws/endpoints.rs",
-        "src/auth/azure/mod.rs",
-        "src/auth/cert/mod.rs",
-        "src/auth/gcp/mod.rs",
-        "src/auth/github/mod.rs",
-        "src/auth/jwt/mod.rs",
-        "src/auth/kerberos/mod.rs",
-        "src/auth/kubernetes/mod.rs",
-        "src/auth/ldap/mod.rs",
-        "src/auth/okta/mod.rs",
-        "src/auth/radius/mod.rs",
-        "src/auth/userpass/mod.rs",
+        "src/mounts/auth/approle/mod.rs",
+        "src/mounts/auth/aws/endpoints.rs",
+        "src/mounts/auth/azure/mod.rs",
+        "src/mounts/auth/cert/mod.rs",
+        "src/mounts/auth/gcp/mod.rs",
+        "src/mounts/auth/github/mod.rs",
+        "src/mounts/auth/jwt/mod.rs",
+        "src/mounts/auth/kerberos/mod.rs",
+        "src/mounts/auth/kubernetes/mod.rs",
+        "src/mounts/auth/ldap/mod.rs",
+        "src/mounts/auth/okta/mod.rs",
+        "src/mounts/auth/radius/mod.rs",
+        "src/mounts/auth/userpass/mod.rs",
         "src/core",
-        "src/sdk/conformance.rs",
-        "src/sdk/openapi.rs",
-        "src/sdk/route.rs",
-        "src/engines/pki/endpoints.rs",
-        "src/engines/ssh/mod.rs",
-        "src/http/node_local/mod.rs",
-        "src/plugin/backend",
-        "src/ui",
+        "src/mounts/sdk/conformance.rs",
+        "src/mounts/sdk/openapi.rs",
+        "src/mounts/sdk/route.rs",
+        "src/mounts/engines/pki/endpoints.rs",
+        "src/mounts/engines/ssh/mod.rs",
+        "src/net/http/node_local/mod.rs",
+        "src/mounts/plugin/backend",
+        "src/clients/ui",
     ];
     let violations: Vec<String> = sources("src")
         .iter()
@@ -259,11 +241,11 @@ fn unauthenticated_engine_paths_are_a_fixed_list() {
 fn code_in_the_engine_guide_exists_in_an_engine() {
     let page = fs::read_to_string("docs/engines.md").expect("docs/engines.md can be read");
     let files: Vec<String> =
-        walk_files("src/engines").into_iter().map(|path| fs::read_to_string(path).expect("files of engines are text")).collect();
+        walk_files("src/mounts/engines").into_iter().map(|path| fs::read_to_string(path).expect("files of engines are text")).collect();
     let blocks =
         page.split("\n```").skip(1).step_by(2).filter_map(|block| block.split_once('\n')).filter(|(language, _)| *language != "sh");
     let other: Vec<&str> = blocks.map(|(_, code)| code).filter(|code| !files.iter().any(|file| file.contains(code))).collect();
-    assert!(other.is_empty(), "no file in src/engines has this text:\n{}", other.join("\n---\n"));
+    assert!(other.is_empty(), "no file in src/mounts/engines has this text:\n{}", other.join("\n---\n"));
 }
 
 /// Returns the anchors of a page's headings: lower-case letters, digits, and dashes for blanks.

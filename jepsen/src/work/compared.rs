@@ -77,12 +77,12 @@ mod tests {
     fn a_comparison_lasts_until_records_are_streamed() {
         let start = Duration::from_secs(20_000 * 86_400 + 86_398);
         let log = "\
-2026-01-31T23:59:59.500000Z  INFO coffer_replication::follower: streaming records from the primary primary_wal=5
-2026-02-01T00:00:01.250000Z  WARN coffer_replication::follower: comparing with the primary: what it does not have is given up here
-2026-02-01T00:00:02.000000Z  WARN coffer_replication::follower: comparing with the primary: what it does not have is given up here
+2026-01-31T23:59:59.500000Z  INFO coffer_shipping::follower: streaming records from the primary primary_wal=5
+2026-02-01T00:00:01.250000Z  WARN coffer_shipping::follower: comparing with the primary: what it does not have is given up here
+2026-02-01T00:00:02.000000Z  WARN coffer_shipping::follower: comparing with the primary: what it does not have is given up here
 2026-02-01T00:00:03.000000Z  INFO coffer_raft: something else
-2026-02-01T00:00:04.750000Z  INFO coffer_replication::follower: streaming records from the primary primary_wal=9
-2026-02-01T00:00:06.000000Z  WARN coffer_replication::follower: comparing with the primary: what it does not have is given up here
+2026-02-01T00:00:04.750000Z  INFO coffer_shipping::follower: streaming records from the primary primary_wal=9
+2026-02-01T00:00:06.000000Z  WARN coffer_shipping::follower: comparing with the primary: what it does not have is given up here
 not a line of ours: comparing with the primary";
         let events: Vec<_> = log.lines().filter_map(|line| event(line, start)).collect();
         assert_eq!(events, [(1.5, false), (3.25, true), (4.0, true), (6.75, false), (8.0, true)]);

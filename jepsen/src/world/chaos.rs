@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::node::Node;
 
 /// The product's list of failpoints.
-const POINTS: &str = include_str!("../../../src/chaos/points.rs");
+const POINTS: &str = include_str!("../../../src/foundation/chaos/points.rs");
 
 /// Returns the names of all failpoints.
 pub fn failpoints() -> Vec<&'static str> {

@@ -1,6 +1,6 @@
 //! `sys/replication/dr/`: the paths of the API, and who may call them on a DR secondary, where tokens of clients are not valid.
 //!
-//! Not here: the effects (`core::replication`), generating an operation token (`shares`).
+//! Not here: the effects (`core::set`), generating an operation token (`shares`).
 
 use std::sync::Arc;
 
@@ -8,8 +8,8 @@ use super::replication::{OWN_ADDR, REVOKE, SECONDARY_TOKEN, SWITCHOVER, TO_PRIMA
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint, SystemHandler};
 use crate::node::seal::Seal;
-use crate::replication::dr::operation_token::{self, OperationTokens};
-use crate::replication::{DRY_RUN, Replication};
+use crate::set::dr::operation_token::{self, OperationTokens};
+use crate::set::{DRY_RUN, Replication};
 use coffer_sdk::Operation::Update;
 use coffer_sdk::{Access, Call, CommitFailpoint, EngineError, Field, FieldType, Fields, Reply, WriteScope};
 use coffer_state_machine::ReplicationRole;

@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::base::SystemHandler::AsyncHandler;
 use crate::base::{SystemApi, SystemEndpoint};
 use crate::health::HealthReporter;
-use crate::replication::{DrillRequest, Replication};
+use crate::set::{DrillRequest, Replication};
 
 pub(crate) struct HealthApi {
     pub reporter: Arc<HealthReporter>,

@@ -12,7 +12,7 @@ use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{NodeContext, SystemApi, SystemEndpoint, keys};
 use crate::mounts::MountTable;
 use crate::mounts::managed_keys::{ENTRIES_MAX, KeyTest, entries};
-use crate::replication::Upstream;
+use crate::set::Upstream;
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_uuid;
 use coffer_sdk::Operation::{Delete, List, Read, Update};

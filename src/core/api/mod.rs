@@ -1,7 +1,7 @@
 //! Endpoints of the core at `sys/`, `auth/token/` and `identity/`: one file for each area of the API, with its table of endpoints
 //! ([`SystemApi`](crate::base::SystemApi)).
 //!
-//! Not here: the services that the handlers call (`access`, `mounts`, `node`, `replication`, `snapshots`).
+//! Not here: the services that the handlers call (`access`, `mounts`, `node`, `set`, `snapshots`).
 
 mod activity;
 mod audit;

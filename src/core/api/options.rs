@@ -10,7 +10,7 @@ use crate::base::HostAccess;
 use crate::node::drill::Silence;
 use crate::node::seal::UnsealerSet;
 use crate::node::usage::USAGE_GAUGE_PERIOD_DEFAULT;
-use crate::replication::OutageReturnConfig;
+use crate::set::OutageReturnConfig;
 use crate::snapshots::SafetySnapshotConfig;
 use coffer_plugin::HostConfig;
 use coffer_types::Ttl;

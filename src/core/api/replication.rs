@@ -1,4 +1,4 @@
-//! `sys/replication/`: API of performance replication. Not here: the operations (`core::replication`).
+//! `sys/replication/`: API of performance replication. Not here: the operations (`core::set`).
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use crate::audit::AuditTable;
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint, SystemHandler};
-use crate::replication::{DRY_RUN, Replication};
+use crate::set::{DRY_RUN, Replication};
 use coffer_sdk::Operation::{Delete, Read, Update};
 use coffer_sdk::{Access, CommitFailpoint, EngineError, Field, FieldType, Fields, Reply, WriteScope};
 

@@ -16,7 +16,7 @@ use super::UnauthenticatedAccess;
 use crate::base::SystemHandler::AsyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, SystemHandler};
 use crate::node::seal::{RekeyRequest, RekeyTarget, Seal, SealError};
-use crate::replication::Replication;
+use crate::set::Replication;
 use coffer_barrier::Txn;
 use coffer_sdk::Operation::{Delete, Read, Update};
 use coffer_sdk::{Access, Body, Call, EngineError, Field, FieldType, Fields, HandlerFuture, Operation, Reply, WriteScope};

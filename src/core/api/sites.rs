@@ -1,10 +1,10 @@
-//! `sys/sites/`: invitations, and the authorities of API certificates. Not here: the operations (`core::replication`).
+//! `sys/sites/`: invitations, and the authorities of API certificates. Not here: the operations (`core::set`).
 
 use std::sync::Arc;
 
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint};
-use crate::replication::{DRY_RUN, Replication};
+use crate::set::{DRY_RUN, Replication};
 use coffer_sdk::Operation::{Delete, List, Update};
 use coffer_sdk::{Access, Field, FieldType, Fields, Reply, WriteScope};
 

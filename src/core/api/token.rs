@@ -21,7 +21,7 @@ use crate::access::ttl;
 use crate::access::ttl::{TtlLimits, TtlTerms};
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint, SystemHandler, keys, portable};
-use crate::replication::dr::token_expiry;
+use crate::set::dr::token_expiry;
 use coffer_barrier::Txn;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::{

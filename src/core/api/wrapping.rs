@@ -13,7 +13,7 @@ use crate::access::token::jwt;
 use crate::access::wrapping::{NOT_VALID, ResponseWrapper, WrapOrigin, WrappedResponse, WrappingToken, raw};
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, SystemHandler, portable};
-use crate::replication::claim;
+use crate::set::claim;
 use coffer_barrier::Txn;
 use coffer_sdk::Operation::{Read, Update};
 use coffer_sdk::{Access, Body, Call, CatchUp, EngineError, Field, FieldType, Fields, Operation, RawBody, Reply, WriteScope};

@@ -17,7 +17,7 @@ use crate::node::seal::{ShareOperationsReset, keyring_rotation};
 use crate::node::usage::UsageMetrics;
 use crate::pipeline::Pipeline;
 use crate::pipeline::remote::{Reporter, cluster_reports, freshness_checks, shared_credentials};
-use crate::replication::{AutoFailoverService, OutageReturnService, ReplicationService, TimelineService};
+use crate::set::{AutoFailoverService, OutageReturnService, ReplicationService, TimelineService};
 use crate::snapshots::auto::AutoSnapshotsPart;
 use crate::snapshots::{LoadedSnapshotsPart, SnapshotsPart};
 

@@ -9,7 +9,7 @@ use crate::api::CoreEndpoints;
 use crate::api::identity::oidc::OidcApi;
 use crate::base::SystemBackend;
 use crate::health::HealthReporter;
-use crate::replication::DivergenceApi;
+use crate::set::DivergenceApi;
 use coffer_audit::AuditDeviceKind;
 use coffer_sdk::{MountClass, Route};
 

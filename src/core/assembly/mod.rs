@@ -30,8 +30,8 @@ use super::node::identity::NodeIdentity;
 use super::node::lifecycle::Lifecycle;
 use super::node::seal::join::{JoinClient, JoinHandler};
 use super::node::seal::{InitRows, Seal, SealParts};
-use super::replication::dr::operation_token::OperationTokens;
-use super::replication::{
+use super::set::dr::operation_token::OperationTokens;
+use super::set::{
     Divergence, FeatureUsage, PrimaryCircuitBreaker, PrimaryClient, PrimaryContact, Replication, ReplicationDeps, SyncGate, Upstream,
     UpstreamNodes,
 };
@@ -41,8 +41,8 @@ use super::{Core, FirstRowsOfCore};
 use coffer_audit::{AuditDeviceKind, LastResort};
 use coffer_failover::VoterClient;
 use coffer_raft::Member;
-use coffer_replication::ReplicationHandle;
 use coffer_sdk::{EngineKind, Route};
+use coffer_shipping::ReplicationHandle;
 
 /// Dependencies of the core.
 pub struct CoreDeps {

@@ -1,7 +1,7 @@
 //! Trial of an audit device before it is enabled: on each node of this cluster, because any of them can become active, and on each secondary
 //! if the device is shared. A node whose only device fails rejects all requests.
 //!
-//! Not here: enabling the device (`api::audit`), calls to other nodes and clusters (`cluster`, `replication`).
+//! Not here: enabling the device (`api::audit`), calls to other nodes and clusters (`cluster`, `set`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,9 +13,9 @@ use tokio::time::timeout;
 use super::table::{AuditRow, AuditTable};
 use super::watch::TestEvent;
 use crate::base::NodeContext;
-use crate::replication::{Replication, Upstream};
-use coffer_replication::{AuditProbe, AuditReport, AuditTrial, AuditTrialResult};
+use crate::set::{Replication, Upstream};
 use coffer_sdk::EngineError;
+use coffer_shipping::{AuditProbe, AuditReport, AuditTrial, AuditTrialResult};
 use coffer_types::Scope;
 
 /// Time limit for the response of a node: longer than its own limit for a hanging disk.

@@ -1,9 +1,9 @@
-//! Durability across sites: the gate that writes pass. Not here: the implementation (`replication::gate`).
+//! Durability across sites: the gate that writes pass. Not here: the implementation (`set::gate`).
 
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 
-pub use coffer_sites::Durability;
+pub use coffer_rules::Durability;
 
 use coffer_sdk::EngineError;
 use coffer_types::{MountId, Scope};

@@ -53,7 +53,7 @@ pub struct Response {
     /// After a deletion: until when the history keeps the data.
     pub retained_until: Option<coffer_types::Timestamp>,
     /// Of a forwarded write: the confirmation that is left to its secondary.
-    pub delegation: Option<Box<coffer_sites::Delegation>>,
+    pub delegation: Option<Box<coffer_rules::Delegation>>,
 }
 
 impl std::fmt::Debug for Response {

@@ -1,6 +1,6 @@
 //! Collects the facts of all nodes and sites for the rules of `coffer_health`.
 //!
-//! Not here: the probes of load balancers (`node::health`), calls to other sites (`replication::api::health`).
+//! Not here: the probes of load balancers (`node::health`), calls to other sites (`set::api::health`).
 
 mod monitor;
 mod nodes;
@@ -20,7 +20,7 @@ use crate::base::NodeContext;
 use crate::mounts::MountTable;
 use crate::node::autopilot::Autopilot;
 use crate::node::seal::Seal;
-use crate::replication::{HealthScope, HealthSource, Replication, Upstream};
+use crate::set::{HealthScope, HealthSource, Replication, Upstream};
 use crate::snapshots::auto::AutoSnapshots;
 
 pub use nodes::NODE_REPORT_URI;

@@ -9,7 +9,7 @@ use futures::future::join_all;
 use serde_json::Value;
 
 use super::HealthReporter;
-use crate::replication::{ForwardError, RawRequest, clock_skew_ms};
+use crate::set::{ForwardError, RawRequest, clock_skew_ms};
 
 /// The request for a node's [`Process`], on the cluster port. No listener of the API serves it.
 pub const NODE_REPORT_URI: &str = "/node/report";

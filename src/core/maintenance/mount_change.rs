@@ -5,8 +5,8 @@ use crate::access::lease::OnFailure;
 use crate::jobs::{JobKind, JobSpec, ProgressCounter};
 use crate::mounts::{MountEntry, MountPath};
 use coffer_barrier::Txn;
+use coffer_rules::Action;
 use coffer_sdk::EngineError;
-use coffer_sites::Action;
 use coffer_types::{NamespaceId, Scope};
 
 /// The mount serves requests during its job. Each pass revokes the leases that were issued during the previous one.

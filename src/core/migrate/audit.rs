@@ -4,8 +4,8 @@ use super::snapshot_sink::SnapshotSink;
 use crate::audit::AuditRow;
 use crate::base::keys;
 use coffer_audit::{Options, Selection};
-use coffer_migrate::{BackupError, MigrationReport, MountTable, Namespace, UnsealedBackup};
 use coffer_types::Scope;
+use coffer_vault_backup::{BackupError, MigrationReport, MountTable, Namespace, UnsealedBackup};
 
 pub(super) fn migrate(backup: &UnsealedBackup, sink: &mut SnapshotSink<'_>, report: &mut MigrationReport) -> Result<(), BackupError> {
     // Vault keeps the salt of a disabled device.

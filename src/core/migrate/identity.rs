@@ -10,8 +10,8 @@ use super::snapshot_sink::SnapshotSink;
 use crate::access::identity::members::write_membership;
 use crate::access::identity::rows::{AliasRow, EntityRow, GroupRow, fold_name, put_alias, put_entity, put_group};
 use crate::base::identity_keys as keys;
-use coffer_migrate::{BackupError, MigrationReport, MountTable, Namespace, ProtoTime, UnsealedBackup};
 use coffer_types::Scope;
+use coffer_vault_backup::{BackupError, MigrationReport, MountTable, Namespace, ProtoTime, UnsealedBackup};
 
 const ENTITIES: &str = "packer/buckets/";
 const LOCAL_ALIASES: &str = "packer/local-aliases/buckets/";

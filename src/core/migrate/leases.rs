@@ -15,9 +15,9 @@ use crate::access::token::id::token_key;
 use crate::access::ttl::TtlTerms;
 use crate::base::{Hold, keys};
 use coffer_crypto::mac::MacKey;
-use coffer_migrate::{BackupError, MigrationReport, Namespace, UnsealedBackup, seconds, timestamp};
 use coffer_plugin::LeaseState;
 use coffer_types::{Secret, fields_of};
+use coffer_vault_backup::{BackupError, MigrationReport, Namespace, UnsealedBackup, seconds, timestamp};
 
 pub(super) const LEASES: &str = "sys/expire/id/";
 /// Name of the secret's type among the data of a lease.

@@ -10,9 +10,9 @@ use super::namespaces::id_of;
 use super::snapshot_sink::SnapshotSink;
 use crate::access::mfa::rows::{DuoAccount, LoginEnforcement, MfaMethod, OktaAccount, PingIdAccount, Provider, ProviderMethod, TotpMethod};
 use crate::base::identity_keys as keys;
-use coffer_migrate::{BackupError, MigrationReport, Namespace, UnsealedBackup};
 use coffer_sdk::totp::{Algorithm, TotpKey};
 use coffer_types::Secret;
+use coffer_vault_backup::{BackupError, MigrationReport, Namespace, UnsealedBackup};
 
 const METHODS: &str = "sys/login-mfa/method/";
 const ENFORCEMENTS: &str = "sys/login-mfa/enforcement/";

@@ -2,7 +2,7 @@
 //!
 //! Each kind of record is translated in a file of its own, and the rows of a mount by its engine ([`EngineKind::migrate`]). Ids, accessors,
 //! hashes of tokens and the unseal key stay the same. What can't be carried is in the report.
-//! Not here: reading the backup (`migrate`), restoring the snapshot (`snapshots`).
+//! Not here: reading the backup (`vault_backup`), restoring the snapshot (`snapshots`).
 
 mod audit;
 mod comparison;
@@ -34,9 +34,9 @@ pub use held_update::{HeldClusterChanges, update_held_cluster};
 
 use crate::node::seal::NewKeys;
 use coffer_crypto::Entropy;
-use coffer_migrate::{BackupError, MigrationReport, UnsealedBackup};
 use coffer_sdk::EngineKind;
 use coffer_types::Timestamp;
+use coffer_vault_backup::{BackupError, MigrationReport, UnsealedBackup};
 use mounts::CarriedMounts;
 use snapshot_sink::SnapshotSink;
 

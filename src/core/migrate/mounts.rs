@@ -12,12 +12,12 @@ use super::snapshot_sink::SnapshotSink;
 use crate::base::keys;
 use crate::mounts::{MountConfig, MountEntry};
 use coffer_crypto::entropy::DerivedEntropy;
-use coffer_migrate::{
-    BackupError, MigrationReport, MountEntry as SourceMount, MountTable, Namespace, RowOutcome, UnsealedBackup, seconds, token_type,
-};
 use coffer_sdk::migrate::{MigrateLeaseFn, MountImport};
 use coffer_sdk::{EngineKind, Mount, MountClass, PasswordGenerator};
 use coffer_types::{MountId, Scope, Ttl};
+use coffer_vault_backup::{
+    BackupError, MigrationReport, MountEntry as SourceMount, MountTable, Namespace, RowOutcome, UnsealedBackup, seconds, token_type,
+};
 
 /// Mounts that every cluster has. The core translates their rows.
 const BUILT_IN: [&str; 3] = ["system", "token", "identity"];

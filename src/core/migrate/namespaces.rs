@@ -2,8 +2,8 @@
 
 use super::snapshot_sink::SnapshotSink;
 use crate::base::{NamespaceRow, hash_unlock_key, keys};
-use coffer_migrate::{BackupError, MigrationReport, Namespace, UnsealedBackup};
 use coffer_types::NamespaceId;
+use coffer_vault_backup::{BackupError, MigrationReport, Namespace, UnsealedBackup};
 
 /// Returns the id that a namespace has in both servers.
 pub(super) fn id_of(namespace: &Namespace) -> NamespaceId {

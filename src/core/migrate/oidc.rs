@@ -10,7 +10,7 @@ use crate::access::oidc::rows::{ALLOW_ALL, Assignment, Client, Config, OidcScope
 use crate::access::oidc::{claims, key_store};
 use crate::base::identity_keys as keys;
 use coffer_crypto::jws::Algorithm;
-use coffer_migrate::{BackupError, MigrationReport, Namespace, UnsealedBackup, seconds, timestamp};
+use coffer_vault_backup::{BackupError, MigrationReport, Namespace, UnsealedBackup, seconds, timestamp};
 
 #[derive(Deserialize)]
 struct SourceKey {

@@ -8,11 +8,11 @@ use serde::Deserialize;
 use super::snapshot_sink::SnapshotSink;
 use crate::base::keys;
 use crate::mounts::{ExternalPlugin, catalog};
-use coffer_migrate::{BackupError, MigrationReport, MountEntry, RowOutcome, UnsealedBackup};
 use coffer_plugin::{PluginEntry, PluginFile, PluginType};
 use coffer_sdk::database_plugin::{DatabasePlugins, DatabaseSession};
 use coffer_sdk::{EngineError, base64};
 use coffer_types::{MountId, Scope};
+use coffer_vault_backup::{BackupError, MigrationReport, MountEntry, RowOutcome, UnsealedBackup};
 
 const CATALOG: &str = "core/plugin-catalog/";
 

@@ -12,8 +12,8 @@ use crate::access::password_policy::{PasswordPolicy, StoredPasswordPolicy};
 use crate::access::policy::Policy;
 use crate::access::policy::cache::StoredPolicy;
 use crate::base::keys;
-use coffer_migrate::{BackupError, MigrationReport, Namespace, RowOutcome, UnsealedBackup, timestamp};
 use coffer_sdk::PasswordGenerator;
+use coffer_vault_backup::{BackupError, MigrationReport, Namespace, RowOutcome, UnsealedBackup, timestamp};
 
 const ACL_POLICIES: &str = "sys/policy/";
 const PASSWORD_POLICIES: &str = "sys/password_policy/";

@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 
 use super::translate;
 use coffer_crypto::entropy::SeededEntropy;
-use coffer_migrate::{Backup, SealKey, UnsealedBackup, parse_key};
 use coffer_sdk::EngineKind;
 use coffer_types::{Secret, Timestamp};
+use coffer_vault_backup::{Backup, SealKey, UnsealedBackup, parse_key};
 
 /// Time of the translation: the tokens of the backup are valid then.
 const NOW: Timestamp = Timestamp(1_800_000_000_000);

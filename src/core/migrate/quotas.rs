@@ -5,8 +5,8 @@ use serde::Deserialize;
 use super::snapshot_sink::SnapshotSink;
 use crate::access::quota::rules::{GroupBy, QuotaConfig, QuotaTarget, RateLimit};
 use crate::base::keys;
-use coffer_migrate::{BackupError, MigrationReport, UnsealedBackup, seconds};
 use coffer_types::limits::QUOTAS_MAX;
+use coffer_vault_backup::{BackupError, MigrationReport, UnsealedBackup, seconds};
 
 const RATE_LIMITS: &str = "sys/quotas/rate-limit/";
 

@@ -1,7 +1,7 @@
 //! Rows that are not carried: each kind is named in the report with its number.
 
 use super::mounts::mount_paths;
-use coffer_migrate::{BackupError, MigrationReport, Namespace, UnsealedBackup};
+use coffer_vault_backup::{BackupError, MigrationReport, Namespace, UnsealedBackup};
 
 /// Objects whose loss weakens or breaks something, as (rows, subject, consequence).
 const LOSSES: &[(&str, &str, &str)] = &[

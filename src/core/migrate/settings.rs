@@ -9,7 +9,7 @@ use crate::access::token::activity::ActivityConfig;
 use crate::base::keys;
 use crate::mounts::Cors;
 use crate::node::seal::RotateConfig;
-use coffer_migrate::{BackupError, MigrationReport, UnsealedBackup, seconds};
+use coffer_vault_backup::{BackupError, MigrationReport, UnsealedBackup, seconds};
 
 #[derive(Default, Deserialize)]
 #[serde(default)]

@@ -10,7 +10,6 @@ use crate::snapshots::SEALED_CONTEXT;
 use coffer_barrier::{Keyring, Txn};
 use coffer_crypto::Entropy;
 use coffer_crypto::entropy::random_uuid;
-use coffer_migrate::{BackupError, MigrationReport};
 use coffer_sdk::Storage;
 use coffer_sdk::migrate::ImportSink;
 use coffer_snapshot::{SnapshotMetadata, SnapshotRow, Writer};
@@ -18,6 +17,7 @@ use coffer_state_machine::Op;
 use coffer_storage::{MemStore, ReadView, StateStore as _};
 use coffer_types::limits::BATCH_BYTES_MAX;
 use coffer_types::{MountId, Scope, Secret, Timestamp};
+use coffer_vault_backup::{BackupError, MigrationReport};
 
 pub(super) struct SnapshotSink<'o> {
     out: &'o mut dyn Write,

@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 
 use super::translate;
 use coffer_crypto::entropy::SeededEntropy;
-use coffer_migrate::{Backup, MigrationReport, RowOutcome, SealKey, UnsealedBackup, parse_key};
 use coffer_sdk::EngineKind;
 use coffer_types::Timestamp;
+use coffer_vault_backup::{Backup, MigrationReport, RowOutcome, SealKey, UnsealedBackup, parse_key};
 
 static KINDS: LazyLock<Vec<&'static EngineKind>> = LazyLock::new(|| [coffer_engines::ALL, coffer_auth::ALL].concat());
 const NOW: Timestamp = Timestamp(1_800_000_000_000);

@@ -20,10 +20,10 @@ use crate::access::wrapping::WrapOrigin;
 use crate::base::keys;
 use coffer_crypto::hash::Hash;
 use coffer_crypto::mac::MacKey;
-use coffer_migrate::{BackupError, MigrationReport, MountTable, Namespace, RowOutcome, UnsealedBackup, seconds, timestamp};
 use coffer_plugin::LoginState;
 use coffer_sdk::migrate::api_fields;
 use coffer_types::{Secret, Timestamp};
+use coffer_vault_backup::{BackupError, MigrationReport, MountTable, Namespace, RowOutcome, UnsealedBackup, seconds, timestamp};
 
 pub(super) const SALT: &str = "sys/token/salt";
 const TOKENS: &str = "sys/token/id/";

@@ -10,8 +10,8 @@ use super::{MountSchedule, MountTable, MountedEngine};
 use crate::access::lease::LeaseManager;
 use crate::base::{LoopService, NodeContext, WriteError};
 use crate::jobs::{JobKind, JobSpec, JobStore, ProgressCounter};
+use coffer_rules::Action;
 use coffer_sdk::{AlarmClock, EngineError, MountClass, PeriodicContext};
-use coffer_sites::Action;
 use coffer_types::{Scope, Timestamp};
 
 /// Delay between two steps of a mount, so that requests are served first.

@@ -13,11 +13,11 @@ use crate::base::keys;
 use crate::base::portable::is_portable;
 use coffer_barrier::Txn;
 use coffer_plugin::TokenRenewal;
+use coffer_rules::Action;
 use coffer_sdk::root_rotation::record_outcome;
 use coffer_sdk::{
     AlarmClock, Backend, EngineError, EngineKind, ExternalTask, Grant, LeaseSpec, LeaseTtls, PeriodicContext, RenewalRequest,
 };
-use coffer_sites::Action;
 use coffer_types::{Scope, Timestamp, Ttl};
 
 #[async_trait]

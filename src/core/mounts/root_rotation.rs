@@ -13,9 +13,9 @@ use super::{MountSchedule, MountTable, MountedEngine};
 use crate::base::row_locks::RowLockGuard;
 use crate::base::{LoopService, NodeContext, WriteError};
 use coffer_barrier::Txn;
+use coffer_rules::Action;
 use coffer_sdk::root_rotation::{Progress, advance, due_paths, record_failure};
 use coffer_sdk::{AlarmClock, EngineError, Storage};
-use coffer_sites::Action;
 use coffer_types::limits::CONFLICT_RETRIES_MAX;
 use coffer_types::{Scope, Timestamp};
 

@@ -1,7 +1,7 @@
 //! Drills: for a stored span of time, the nodes of a cluster are silent for clients and for other sites.
 //!
 //! Each node ends the drill by its own clock, so it needs no operator and no other node. Not here: whether the set can spare the site
-//! (`replication::api::drill`).
+//! (`set::api::drill`).
 
 use std::io;
 use std::pin::Pin;

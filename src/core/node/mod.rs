@@ -1,6 +1,6 @@
 //! This node: seal, joining a cluster, lifecycle, autopilot and health.
 //!
-//! Not here: services of the active node (other folders of `core`), other clusters (`replication`).
+//! Not here: services of the active node (other folders of `core`), other clusters (`set`).
 
 pub mod authority;
 pub mod autopilot;

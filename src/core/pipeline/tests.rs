@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 use crate::base::{RequestError, WriteError, keys};
 use crate::mounts::default_row;
-use crate::replication::{PrimaryWriteRequest, PrimaryWriteResponse};
+use crate::set::{PrimaryWriteRequest, PrimaryWriteResponse};
 use crate::testing::TestCore;
 use coffer_raft::CommitError;
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};

@@ -38,7 +38,7 @@ use coffer_config_file::{self as config_file, Log, Shape};
 use coffer_core::UnauthenticatedAccess;
 use coffer_core::node::seal::UnsealerSet;
 use coffer_core::node::seal::join::JoinTarget;
-use coffer_core::replication::OutageReturnConfig;
+use coffer_core::set::OutageReturnConfig;
 use coffer_http::MetricsAccess;
 use coffer_types::Ttl;
 

@@ -331,7 +331,7 @@ frobnicate = 1
         assert_eq!(storage.node_id.as_deref(), Some("from-env"), "the environment wins");
         assert!(storage.retry_join.len() == 2 && storage.joins_without_vote);
         assert_eq!(config.replication.keep_bytes, 500_000_000);
-        let after_outage = coffer_core::replication::OutageReturnConfig { wait: Duration::from_secs(5), writes_after_timeout: false };
+        let after_outage = coffer_core::set::OutageReturnConfig { wait: Duration::from_secs(5), writes_after_timeout: false };
         assert_eq!(config.replication.after_outage, after_outage);
         let snapshot_settings = (config.replication.kept_snapshots_path, config.replication.kept_snapshots_max_age);
         assert_eq!(snapshot_settings, (Some(PathBuf::from("/backup")), Ttl(7 * 24 * 3600)));

@@ -15,7 +15,7 @@ const END: &str = "<!-- End of the part that `make docs` writes. -->\n";
 pub struct EnginePage {
     /// `secrets` or `auth`, the folder of its API page.
     class: &'static str,
-    /// `src/engines/kv/README.md`.
+    /// `src/mounts/engines/kv/README.md`.
     path: String,
     name: String,
     title: String,

@@ -2,5 +2,5 @@
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    coffer::migrate::properties::backup(bytes);
+    coffer::vault_backup::properties::backup(bytes);
 });

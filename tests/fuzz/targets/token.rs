@@ -2,5 +2,5 @@
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    coffer::core::replication::properties::token(bytes);
+    coffer::core::set::properties::token(bytes);
 });

@@ -92,7 +92,8 @@ fn either_agent_continues_on_the_files_of_the_other() {
     node.put_ok("sys/policies/acl/app", root, &json!({"policy": r#"path "*" { capabilities = ["read", "list", "update"] }"#}));
     node.put_ok("auth/userpass/users/app", root, &json!({"password": "changeme", "token_policies": "app"}));
     let put = |user: &str| node.put_ok("kv/data/app", root, &json!({"data": {"user": user, "dbPassword": "a<\"b\n", "dbPort": 5432}}));
-    let recorded = include_str!("../../../src/agent/render/functions.txt").lines().skip(1).map(|line| line.split_once(" => ").unwrap());
+    let recorded =
+        include_str!("../../../src/clients/agent/render/functions.txt").lines().skip(1).map(|line| line.split_once(" => ").unwrap());
     let (template, expected): (String, String) =
         recorded.map(|(call, output)| (format!("{{{{ {call} }}}}\n"), serde_json::from_str::<String>(output).unwrap() + "\n")).unzip();
 

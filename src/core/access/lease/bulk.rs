@@ -12,8 +12,8 @@ use crate::base::row_locks::RowLockGuard;
 use crate::base::{WriteError, keys, portable};
 use crate::jobs::{JobSpec, JobStore, PagedScan, ProgressCounter, count_rows};
 use coffer_barrier::{BarrierError, Txn};
+use coffer_rules::Action;
 use coffer_sdk::EngineError;
-use coffer_sites::Action;
 use coffer_types::limits::CONFLICT_RETRIES_MAX;
 use coffer_types::{RowKey, Scope, Timestamp};
 

@@ -20,8 +20,8 @@ use crate::access::lockout;
 use crate::base::portable::is_portable;
 use crate::base::{ActiveNodeService, BackgroundTask, DerivedState as _, StartError, keys};
 use coffer_barrier::{BarrierError, Txn};
+use coffer_rules::Action;
 use coffer_sdk::EngineError;
-use coffer_sites::Action;
 use coffer_state_machine::SyncState;
 use coffer_types::{RowKey, Scope, Timestamp};
 

@@ -46,7 +46,7 @@ pub(super) enum ExpiringItem {
     Lockout(String),
     /// External task: see `external_tasks`.
     Intent(String),
-    /// Result of an activation token with this key: see `core::replication::activation`.
+    /// Result of an activation token with this key: see `core::set::activation`.
     Activation(String),
 }
 

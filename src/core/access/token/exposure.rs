@@ -6,8 +6,8 @@ use crate::jobs::{JobStore, ProgressCounter};
 use coffer_barrier::Txn;
 use coffer_crypto::aead::KEY_BYTES;
 use coffer_crypto::entropy::random_secret;
+use coffer_rules::Action;
 use coffer_sdk::EngineError;
-use coffer_sites::Action;
 use coffer_types::{RowKey, Scope};
 
 impl TokenStore {

@@ -18,7 +18,7 @@ use crate::base::{NodeContext, SystemApi, SystemEndpoint};
 use crate::history::{self, Catalog, History, Position, SCOPES, Selection, Shortening, UndoCursor, UndoOptions, UndoRun};
 use crate::jobs::{Job, JobStore};
 use crate::mounts::MountPath;
-use crate::replication::Replication;
+use crate::set::Replication;
 use coffer_barrier::Txn;
 use coffer_sdk::FieldType::{Flag, Integer, List, Map, Text};
 use coffer_sdk::Operation::{Read, Update};

@@ -9,7 +9,7 @@ use super::{PluginsApi, requested_version, type_and_name};
 use crate::api::mount_view::builtin_version;
 use crate::base::keys;
 use crate::mounts::catalog;
-use crate::replication::warn_of_missing;
+use crate::set::warn_of_missing;
 use coffer_barrier::Txn;
 use coffer_plugin::{PluginEntry, PluginFile, PluginType};
 use coffer_sdk::{Call, EngineError, FieldData, Reply};

@@ -12,7 +12,7 @@ use serde_json::json;
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{NodeContext, SystemApi, SystemEndpoint, SystemHandler};
 use crate::mounts::{MountTable, Router};
-use crate::replication::Replication;
+use crate::set::Replication;
 use coffer_audit as audit;
 use coffer_plugin::PluginType;
 use coffer_sdk::Operation::{self, Delete, List, Read, Update};

@@ -1,8 +1,8 @@
-//! Collects the state of this site for [`coffer_sites::permits()`].
+//! Collects the state of this site for [`coffer_rules::permits()`].
 
 use super::NodeContext;
+use coffer_rules::{Action, PermitError, SiteConditions};
 use coffer_sdk::EngineError;
-use coffer_sites::{Action, PermitError, SiteConditions};
 use coffer_types::Scope;
 
 const NO_SECONDARY: &str = "no secondary is in sync, so a failover would lose the new credential. The rotation is retried: bring a \
@@ -23,7 +23,7 @@ impl NodeContext {
             lacks_confirmation: gate.as_ref().is_some_and(|gate| gate.lacks_confirmation(scope)),
             is_held: self.are_rotations_held(),
         };
-        coffer_sites::permits(&conditions, action)
+        coffer_rules::permits(&conditions, action)
     }
 
     /// Checks that this cluster may change an external system for rows of `scope`. After an outage, waits until it knows that it was not

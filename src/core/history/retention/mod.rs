@@ -15,8 +15,8 @@ use crate::base::history_keys::{self, Stamp};
 use crate::base::{LoopService, keys};
 use crate::mounts::MountTombstone;
 use coffer_barrier::BarrierError;
+use coffer_rules::Action;
 use coffer_sdk::EngineError;
-use coffer_sites::Action;
 use coffer_types::{KeyPrefix, NamespaceId, Scope};
 use thinning::Writer;
 

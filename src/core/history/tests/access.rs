@@ -4,8 +4,8 @@ use serde_json::json;
 
 use super::{Fixture, assert_has, data_of};
 use crate::SecondaryService;
-use coffer_replication::ControlPlane;
 use coffer_sdk::Operation::{Delete, Read, Update};
+use coffer_shipping::ControlPlane;
 use coffer_types::Secret;
 
 async fn token_with(test: &Fixture, policy: &str) -> Secret<String> {

@@ -15,8 +15,8 @@ use crate::mounts::{CachedTable, MountEntry};
 use coffer_barrier::{Storage, Txn};
 use coffer_plugin::wire::pb;
 use coffer_plugin::{Epoch, MountServices, MountSetup, READ_ONLY};
+use coffer_rules::Action;
 use coffer_sdk::{EngineError, Mount, MountClass, Page};
-use coffer_sites::Action;
 use coffer_types::limits::CONFLICT_RETRIES_MAX;
 use coffer_types::{KeyPrefix, MountId, NamespaceId, RowKey, Scope, Secret, Term};
 

@@ -1,7 +1,7 @@
 //! A request with its origin and its time.
 
 use super::approval::ApprovalSource;
-use crate::replication::Offer;
+use crate::set::Offer;
 use coffer_sdk::{Caller, Request};
 use coffer_types::Timestamp;
 

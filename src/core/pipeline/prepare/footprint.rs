@@ -1,6 +1,6 @@
 //! The pipeline's side of synchronous replication: the level of a request, and what its response depends on.
 //!
-//! Not here: what a confirmation is (`replication::gate`).
+//! Not here: what a confirmation is (`set::gate`).
 
 use super::Preparer;
 use super::audit_trail::AuditTrail;

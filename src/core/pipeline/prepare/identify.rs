@@ -9,7 +9,7 @@ use super::path_rules::is_operational;
 use super::route::{RoutedRequest, TargetHandler};
 use crate::access::token::{TokenEntry, TokenError, ValidToken};
 use crate::base::RequestError;
-use crate::replication::{SecondaryFilter, TAKE_OVER, check_hand_over};
+use crate::set::{SecondaryFilter, TAKE_OVER, check_hand_over};
 use coffer_barrier::Txn;
 use coffer_sdk::{Access, Caller, EngineError, Request, WriteScope};
 use coffer_types::{Scope, Timestamp};

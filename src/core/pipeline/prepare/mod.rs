@@ -33,8 +33,8 @@ use crate::access::token::TokenStore;
 use crate::api::CoreEndpoints;
 use crate::base::{NodeContext, prove_sync};
 use crate::mounts::MountTable;
-use crate::replication::dr::operation_token::OperationTokens;
-use crate::replication::{Replication, SyncGate};
+use crate::set::dr::operation_token::OperationTokens;
+use crate::set::{Replication, SyncGate};
 
 /// Turns a request into an [`AuthorizedRequest`].
 pub struct Preparer {

@@ -1,7 +1,7 @@
 //! The rules that apply to a path before it is routed, and so can't be declared by an endpoint. Pure.
 
 use crate::access::token::id;
-use crate::replication::dr;
+use crate::set::dr;
 use coffer_sdk::{EngineError, Operation, Request};
 use coffer_state_machine::ReplicationRole;
 use coffer_types::NamespaceId;

@@ -9,8 +9,8 @@ use serde_json::{Map, Value, json};
 use crate::access::identity::Login;
 use crate::access::mfa::UsedPasscode;
 use crate::base::Durability;
-use crate::replication::{PrimaryWriteRequest, PrimaryWriteResponse};
-use coffer_sites::{Delegation, Primacy};
+use crate::set::{PrimaryWriteRequest, PrimaryWriteResponse};
+use coffer_rules::{Delegation, Primacy};
 use coffer_types::object;
 
 const ADMIT: &str = "sys/internal/identity/admit";

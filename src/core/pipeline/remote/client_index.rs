@@ -14,7 +14,7 @@ use base64::engine::general_purpose::STANDARD;
 use super::forwarder::PrimaryForwarder;
 use crate::base::cluster_identity::ClusterIdentity;
 use crate::base::{NodeContext, RequestError, Response, RowValue, VersionedValue, keys};
-use crate::replication::promotions::{self, PromotionRecord};
+use crate::set::promotions::{self, PromotionRecord};
 use coffer_sdk::{EngineError, Request};
 use coffer_state_machine::SyncState;
 use coffer_state_machine::WalPositions;

@@ -10,10 +10,8 @@ use tokio::time::Instant;
 use super::call::PrimaryCall;
 use crate::base::{NodeContext, NodeState, RequestError, WaitCause, WaitTimer, prove_sync};
 use crate::node::lifecycle::Lifecycle;
-use crate::replication::{
-    ForwardError, Offer, PrimaryCircuitBreaker, PrimaryWriteRequest, PrimaryWriteResponse, SyncGate, Upstream, Urgency,
-};
-use coffer_sites::{Delegation, GroupState};
+use crate::set::{ForwardError, Offer, PrimaryCircuitBreaker, PrimaryWriteRequest, PrimaryWriteResponse, SyncGate, Upstream, Urgency};
+use coffer_rules::{Delegation, GroupState};
 use coffer_types::limits::{FAILOVER_POLL_INTERVAL, FAILOVER_WAIT_MAX};
 use coffer_types::{Position, WalIndex};
 

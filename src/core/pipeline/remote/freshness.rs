@@ -14,7 +14,7 @@ use crate::access::token::TokenStore;
 use crate::base::{LoopService, NodeContext, RequestError, Rounds, keys, prove_sync};
 use crate::node::lifecycle::Lifecycle;
 use crate::pipeline::prepare::path_rules::is_operational;
-use crate::replication::{Offer, SyncGate, Urgency};
+use crate::set::{Offer, SyncGate, Urgency};
 use coffer_sdk::{EngineError, Request};
 use coffer_state_machine::SyncState;
 use coffer_types::limits::FAILOVER_WAIT_MAX;

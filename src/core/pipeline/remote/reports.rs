@@ -169,7 +169,7 @@ mod tests {
     use serde_json::{Map, Value, json};
 
     use super::*;
-    use crate::replication::PrimaryWriteResponse;
+    use crate::set::PrimaryWriteResponse;
     use crate::testing::{TestCore, eventually};
     use coffer_sdk::Handler::SyncHandler;
     use coffer_sdk::Operation::{Read, Update};

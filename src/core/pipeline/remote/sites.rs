@@ -10,7 +10,7 @@ use super::forwarder::PrimaryForwarder;
 use crate::base::{NodeContext, RemoteCommit, SiteSet, WriteError, keys, portable, prove_sync};
 use crate::mounts::MountTable;
 use crate::node::lifecycle::Lifecycle;
-use crate::replication::{Replication, SyncGate};
+use crate::set::{Replication, SyncGate};
 use coffer_barrier::{PORTABLE_ROWS, SharedPart};
 use coffer_sdk::EngineError;
 use coffer_storage::ReadView;

@@ -26,7 +26,7 @@ use crate::base::{NodeContext, RequestError, Response, prove_sync};
 use crate::jobs::JobStore;
 use crate::mounts::MountConfig;
 use crate::node::lifecycle::Lifecycle;
-use crate::replication::SyncGate;
+use crate::set::SyncGate;
 use coffer_sdk::{Access, Request};
 
 /// The request pipeline of a node.

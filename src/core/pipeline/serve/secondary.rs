@@ -12,7 +12,7 @@ use crate::base::{Durability, Footprint, NodeState, RequestError, Response, Writ
 use crate::pipeline::admission::{Arrival, caller_id};
 use crate::pipeline::prepare::{ApprovalSource, DURABILITY_HEADER, RequestContext, RequestOrigin};
 use crate::pipeline::remote::{PrimaryCall, run_lease_operation};
-use crate::replication::{Offer, PrimaryWriteRequest, PrimaryWriteResponse};
+use crate::set::{Offer, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_sdk::{Caller, ClientConnection, EngineError, FieldData, Request};
 use coffer_types::limits::TOKEN_BYTES_MAX;
 use coffer_types::{Accessor, ApiPath, NamespaceId, RequestId, Scope};

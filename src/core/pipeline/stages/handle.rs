@@ -11,7 +11,7 @@ use crate::base::NodeContext;
 use crate::history::History;
 use crate::mounts::{MountBackend, MountTable};
 use crate::pipeline::prepare::{AuthorizedRequest, RouteTarget, TargetHandler, engine_storage};
-use crate::replication::SyncGate;
+use crate::set::SyncGate;
 use crate::snapshots::LoadedSnapshots;
 use coffer_barrier::Txn;
 use coffer_sdk::{Call, EngineError, Reply};

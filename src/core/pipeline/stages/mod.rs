@@ -55,7 +55,7 @@ use crate::base::row_locks::RowLockGuard;
 use crate::base::{Footprint, NodeContext, RequestError, Response, portable, prove_sync};
 use crate::history::History;
 use crate::mounts::MountTable;
-use crate::replication::SyncGate;
+use crate::set::SyncGate;
 use coffer_barrier::Txn;
 use coffer_sdk::{EngineError, Revocation, VersionChange, WriteScope};
 use coffer_state_machine::{ReplicationRole, SyncState};

@@ -9,7 +9,7 @@ use super::undo_job::starts_undo_job;
 use super::wrap::WrapRequest;
 use crate::base::{RequestError, Response};
 use crate::pipeline::prepare::{AuthorizedRequest, RequestOrigin, requested_durability};
-use crate::replication::PrimaryWriteRequest;
+use crate::set::PrimaryWriteRequest;
 use coffer_barrier::Txn;
 use coffer_sdk::{Body, EngineError, Reply, WriteScope};
 use coffer_state_machine::WalPositions;

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::access::lease::TaskOwner;
-use coffer_sites::Delegation;
+use coffer_rules::Delegation;
 use coffer_state_machine::{ApplyOutcome, Command, PrimaryState};
 use coffer_types::NamespaceId;
 

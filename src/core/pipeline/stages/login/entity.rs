@@ -15,8 +15,8 @@ use crate::base::{DurabilityGate as _, Placement, RequestError};
 use crate::pipeline::prepare::{AuthorizedRequest, RequestContext, TargetHandler};
 use crate::pipeline::remote::{EntityId, PrimaryCall, parse_response};
 use coffer_barrier::Txn;
+use coffer_rules::Action;
 use coffer_sdk::{AuthInfo, EngineError, Grant, Mount};
-use coffer_sites::Action;
 use coffer_types::{NamespaceId, Scope};
 
 pub const NO_ENTITY: &str = "this token has no entity, as the primary is unreachable: log in again later to get one";

@@ -19,7 +19,7 @@ use crate::base::{NodeContext, Placement, RequestError};
 use crate::mounts::MountTable;
 use crate::pipeline::prepare::{AuthorizedRequest, RequestOrigin};
 use crate::pipeline::remote::{Freshness, PrimaryForwarder, Sites};
-use crate::replication::SyncGate;
+use crate::set::SyncGate;
 use coffer_barrier::Txn;
 use coffer_sdk::{AuthInfo, Body, EngineError, Grant, Reply, TokenKind};
 

@@ -1,0 +1,155 @@
+//! The part of the health report that replication knows: the state of this cluster, and the responses of the other members.
+
+use std::sync::Weak;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use coffer_health::{Settings, Site, SiteState, Takeover};
+use coffer_sdk::EngineError;
+use coffer_types::Timestamp;
+use futures::future::join_all;
+
+use crate::set::Replication;
+use crate::set::peers::RESPONSE_TIME;
+use crate::set::protocol::{HealthScope, MemberRequest, MemberResponse, MemberState, MemberStatus};
+use crate::set::record::{Member, members};
+
+/// Collects facts for another member.
+#[async_trait]
+pub trait HealthSource: Send + Sync {
+    /// Returns the sites of `scope`, beginning with this one.
+    async fn sites(&self, scope: HealthScope) -> Result<Vec<Site>, EngineError>;
+}
+
+/// Returns by how much a clock that showed `theirs_ms` between `sent` and `received` is at least ahead. Negative if it is behind.
+pub(crate) fn clock_skew_ms(theirs_ms: u64, sent: Timestamp, received: Timestamp) -> Option<i64> {
+    theirs_ms.checked_signed_diff(theirs_ms.clamp(sent.0, received.0.max(sent.0)))
+}
+
+impl HealthScope {
+    /// Each scope includes the time that its member waits for a silent member of the next one.
+    fn response_time(self) -> Duration {
+        match self {
+            Self::Site => RESPONSE_TIME,
+            Self::Copies => 3 * RESPONSE_TIME,
+            Self::Set => 5 * RESPONSE_TIME,
+        }
+    }
+}
+
+fn site_of(id: &str, status: MemberStatus) -> Site {
+    let state = match status.state {
+        MemberState::Active => SiteState::Primary,
+        MemberState::Demoting => SiteState::Demoting,
+        MemberState::Fenced => SiteState::Fenced,
+        MemberState::Streaming => SiteState::Streaming,
+        MemberState::Syncing => SiteState::Syncing,
+        MemberState::Disconnected => SiteState::Disconnected,
+        MemberState::Unknown => SiteState::Unknown,
+    };
+    let MemberStatus { api_addr, generation, lag_ms, is_filtered, in_sync, .. } = status;
+    Site { id: id.to_owned(), api_address: api_addr, state, generation, lag_ms, is_filtered, in_sync, ..Site::default() }
+}
+
+impl Replication {
+    pub(crate) fn set_health_source(&self, source: Weak<dyn HealthSource>) {
+        let _ = self.health_source.set(source);
+    }
+
+    pub(in crate::set) async fn serve_health(&self, scope: HealthScope) -> Result<Vec<Site>, EngineError> {
+        let source = self.health_source.get().and_then(Weak::upgrade);
+        source.ok_or_else(|| EngineError::Unavailable("this node is stopping".to_owned()))?.sites(scope).await
+    }
+
+    /// Returns the state of this cluster in this type of replication.
+    pub(crate) fn own_health(&self) -> Result<Site, EngineError> {
+        let site = site_of(&self.site.own_id(&mut self.site.begin()?)?, self.own_status()?);
+        let failover = self.supervisor.failover_status();
+        let voters = failover["voters"].as_array().into_iter().flatten();
+        Ok(Site {
+            state: if self.site.role().set().is_some() { site.state } else { SiteState::Standalone },
+            failover_obstacle: failover["reason"].as_str().map(str::to_owned),
+            failover_voters: voters.filter_map(|voter| Some((voter["id"].as_str()?.to_owned(), voter["reachable"] == true))).collect(),
+            closed_reason: self.gate.staleness(),
+            ..site
+        })
+    }
+
+    /// Adds the facts that a cluster has in both types of replication.
+    pub(crate) fn add_duties(&self, site: &mut Site) {
+        site.in_sync.extend(self.in_sync.in_sync_secondaries());
+        site.lacks_in_sync_secondary |= self.in_sync.is_in_sync() == Some(false);
+        site.unfenced_primaries += self.controller.unacknowledged_primaries().len();
+        if !self.site.is_dr() && self.site.role().is_active_primary() {
+            site.compromised_sites = self.compromised_sites();
+        }
+        site.diverged_writes += self.reconciler.count_diverged_writes();
+        let promotion = self.site.role_record().ok().and_then(|record| record.promotion).filter(|_| self.site.role().is_active_primary());
+        let takeover = promotion.map(|promotion| Takeover {
+            at_ms: promotion.at_ms,
+            from: promotion.former_primary,
+            cause: promotion.cause,
+            is_lossless: promotion.is_lossless,
+            lag_ms: promotion.behind_ms,
+        });
+        site.takeover = [site.takeover.take(), takeover].into_iter().flatten().max_by_key(|takeover| takeover.at_ms);
+    }
+
+    pub(crate) fn health_settings(&self) -> Settings {
+        let policy = self.gate.policy();
+        Settings {
+            durability: policy.config.durability.to_string(),
+            auto_failover: self.gate.has_auto_failover(),
+            portable_tokens: policy.config.portable.is_in_use(),
+            ..Settings::default()
+        }
+    }
+
+    /// Queries the other members for the sites of `scope`. A member that doesn't respond is listed too.
+    pub(crate) async fn member_health(&self, scope: HealthScope) -> Result<Vec<Site>, EngineError> {
+        let members = members(&mut self.site.begin()?, self.log)?;
+        let mut sites = join_all(members.iter().map(|(id, member)| self.query_health(id, member, scope))).await.concat();
+        for id in self.site.known_secondaries().into_iter().filter(|id| !members.contains_key(id)) {
+            let state = if self.streams.is_streaming(&id) { SiteState::Streaming } else { SiteState::Disconnected };
+            sites.push(Site { id, state, error: Some("it has never connected, or runs an earlier release".to_owned()), ..Site::default() });
+        }
+        Ok(sites)
+    }
+
+    async fn query_health(&self, id: &str, member: &Member, scope: HealthScope) -> Vec<Site> {
+        let request = self.peers.request_member(&member.site, MemberRequest::Health(scope));
+        let health = self.peers.within(&member.site, scope.response_time(), request);
+        tokio::pin!(health);
+        // The status measures the clock, fails sooner, and is all that an earlier release reports.
+        let status = self.status_and_skew(member);
+        tokio::pin!(status);
+        let ((status, clock_skew_ms), response) = tokio::select! {
+            response = &mut health => (status.await, Some(response)),
+            result = &mut status => {
+                let response = if result.0.is_ok() { Some(health.await) } else { None };
+                (result, response)
+            }
+        };
+        let status = match status {
+            Ok(status) => status,
+            Err(error) => {
+                let api_address = member.site.api_addr.clone();
+                return vec![Site { id: id.to_owned(), api_address, state: SiteState::Unreachable, error: Some(error), ..Site::default() }];
+            }
+        };
+        let theirs = response.and_then(Result::ok);
+        let mut sites = match theirs.as_ref().and_then(|theirs| theirs.response.as_deref()) {
+            Some(MemberResponse::Health(sites)) if !sites.is_empty() => sites.clone(),
+            _ => {
+                let error = theirs.map_or_else(|| "it has not reported them".to_owned(), |theirs| theirs.rejection());
+                vec![Site { error: Some(error), ..site_of(id, status) }]
+            }
+        };
+        if let Some(site) = sites.first_mut() {
+            let round_trip = self.peers.distance(&member.site).round_trip;
+            site.round_trip_ms = round_trip.and_then(|time| u64::try_from(time.as_millis()).ok());
+            site.clock_skew_ms = clock_skew_ms;
+        }
+        sites
+    }
+}

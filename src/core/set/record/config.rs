@@ -1,0 +1,93 @@
+//! The stored settings of `sys/replication/config`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::failover_settings::FailoverSettings;
+use super::portable_settings::PortableSettings;
+use crate::base::keys;
+use coffer_barrier::{BarrierError, Txn};
+use coffer_rules::Durability;
+use coffer_state_machine::WalLog;
+use coffer_storage::ReadView;
+use coffer_types::Scope;
+
+/// Settings of all clusters that have the same shared data.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReplicationConfig {
+    /// The level of all writes.
+    pub durability: Durability,
+    /// Stronger levels, by the id of a mount.
+    pub mount_durability: BTreeMap<String, Durability>,
+    /// Age of its shared data at which a secondary refuses requests; zero for no limit.
+    pub max_staleness_secs: u64,
+    /// Automatic failover.
+    pub failover: FailoverSettings,
+    /// Portable tokens, leases and certificates.
+    #[serde(skip_serializing_if = "PortableSettings::is_default")]
+    pub portable: PortableSettings,
+}
+
+impl ReplicationConfig {
+    /// Reads the settings. On a primary, its own row prevails: restoring a backup must not weaken a guarantee.
+    pub(crate) fn read(txn: &mut Txn) -> Result<Option<Self>, BarrierError> {
+        let is_copy = txn.reader().role().is_secondary() || txn.reader().dr_role().is_secondary();
+        let own = if is_copy { None } else { txn.get_json(&keys::replication_config(Scope::Node))? };
+        let mut config: Option<Self> = if own.is_some() { own } else { txn.get_json(&keys::replication_config(Scope::Shared))? };
+        config.iter_mut().for_each(|config| config.failover.drop_foreign_group(&**txn.reader()));
+        Ok(config)
+    }
+
+    /// Makes both rows equal to `config`.
+    pub(crate) fn store(txn: &mut Txn, config: Option<&Self>) -> Result<(), BarrierError> {
+        for key in [Scope::Node, Scope::Shared].map(keys::replication_config) {
+            match config {
+                _ if txn.get_json::<Self>(&key)?.as_ref() == config => {}
+                Some(config) => txn.put_json(key, config),
+                None => txn.delete(key),
+            }
+        }
+        Ok(())
+    }
+
+    /// Reports whether the set's level is `sync-strict`.
+    pub fn is_strict(&self) -> bool {
+        self.durability == Durability::SyncStrict
+    }
+
+    /// Reports whether promotions rely on an in-sync list.
+    pub(crate) fn has_in_sync_list(&self) -> bool {
+        match self.durability {
+            Durability::Async => false,
+            Durability::Sync => self.failover.group.is_some(),
+            Durability::SyncStrict => true,
+        }
+    }
+
+    /// Reports whether a site can be elected that lacks confirmed writes.
+    pub(crate) fn has_lossy_failover(&self) -> bool {
+        self.durability == Durability::Async && self.failover.group.is_some()
+    }
+
+    /// The limit for the age of a secondary's shared data.
+    pub fn max_staleness(&self) -> Option<Duration> {
+        (self.max_staleness_secs > 0).then(|| Duration::from_secs(self.max_staleness_secs))
+    }
+
+    /// The level of writes to the mount `id`.
+    pub fn durability_of(&self, id: &str) -> Durability {
+        self.mount_durability.get(id).map_or(self.durability, |level| self.durability.max(*level))
+    }
+
+    /// Reports whether any write has a stronger level than with `before`.
+    pub(crate) fn is_more_durable_than(&self, before: &Self) -> bool {
+        self.durability > before.durability || self.mount_durability.iter().any(|(id, level)| *level > before.durability_of(id))
+    }
+}
+
+pub fn is_replicated(view: &dyn ReadView) -> bool {
+    WalLog::ALL.iter().any(|log| view.role_in(*log).set().is_some())
+}
