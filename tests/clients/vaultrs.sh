@@ -27,7 +27,7 @@ perl -0pi -e 's/#\[tokio::test\]\n#\[ignore\]\nasync fn test_aws_login.*?\n}\n//
 # Replace a provider on the Internet by a mock on loopback.
 perl -0pi -e 's/TestBuilder::new\(\)/TestBuilder::new().with_oidc()/; s/config::test_set\(client, &endpoint\)/config::test_set(client, &endpoint, test.oidc_url().unwrap())/;
   s/(test_set\(client: &impl Client, endpoint: &OIDCEndpoint)(\) \{\s+\/\/ TODO)/$1, url: &str$2/; s/"https:\/\/samples.auth0.com\/"/format!("{url}\/default")/' "$tests/oidc.rs"
-# Coffer rejects a static role for the connection's own user: src/mounts/engines/database/README.md.
+# Coffer rejects a static role for the connection's own user: docs/secrets/database.md.
 sed -i 's/username: "postgres".to_string()/username: "app".to_string()/' "$tests/database.rs"
 # A certificate without a user name would be valid for all users.
 sed -i 's/.allowed_users("\*")/&.default_user("ubuntu")/' "$tests/ssh.rs"

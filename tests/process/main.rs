@@ -1,4 +1,4 @@
-//! Tests with real server processes. The folder of a test is its suite: see `docs/testing.md`.
+//! Tests with real server processes. The folder of a test is its suite: see `docs/contributing/testing.md`.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 

@@ -50,7 +50,7 @@ fn no_crate_imports_a_layer_above_its_own() {
 
 #[test]
 fn the_architecture_shows_each_crate_in_its_layer() {
-    let page = fs::read_to_string("docs/architecture.md").expect("the page can be read");
+    let page = fs::read_to_string("docs/contributing/architecture.md").expect("the page can be read");
     let rows: Vec<&str> = page.lines().skip_while(|line| *line != "## Layers").filter(|line| line.starts_with("| [`")).collect();
     for (row, layer) in rows.iter().zip(LAYERS) {
         assert!(row.starts_with(&format!("| [`{layer}`]")), "expected the row of `{layer}`: {row}");

@@ -236,10 +236,10 @@ fn unauthenticated_engine_paths_are_a_fixed_list() {
     assert!(violations.is_empty(), "unexpected unauthenticated paths in:\n{}", violations.join("\n"));
 }
 
-/// Newcomers copy the code of docs/engines.md, so it must compile: each block is a quotation of an engine.
+/// Newcomers copy the code of docs/contributing/engines.md, so it must compile: each block is a quotation of an engine.
 #[test]
 fn code_in_the_engine_guide_exists_in_an_engine() {
-    let page = fs::read_to_string("docs/engines.md").expect("docs/engines.md can be read");
+    let page = fs::read_to_string("docs/contributing/engines.md").expect("docs/contributing/engines.md can be read");
     let files: Vec<String> =
         walk_files("src/mounts/engines").into_iter().map(|path| fs::read_to_string(path).expect("files of engines are text")).collect();
     let blocks =

@@ -1,7 +1,7 @@
 //! The root key, and the keys of an unsealed node.
 //!
 //! A root key contains all keys that it has replaced, so it opens rows and snapshots of earlier *epochs*. An earlier key opens nothing of
-//! a later epoch. The reasons are in docs/adr.
+//! a later epoch. The reasons are in docs/contributing/adr.
 
 use std::sync::Arc;
 

@@ -30,7 +30,7 @@ fn configuration() -> String {
     format!(
         "\nThe values of keys with a variable come from the environment first: `COFFER_X`, then `VAULT_X`. \
          How configurations are read: [install](../tasks/install.md#configuration).\n\n## Server\n{}\n## Agent and proxy\n\n\
-         See [the agent](../../src/agent/README.md).\n{}",
+         See [the agent](../tasks/agent.md).\n{}",
         tables(super::config::reference::STANZAS),
         tables(agent::STANZAS)
     )

@@ -1,5 +1,5 @@
 //! Shuts out a stolen site after its revocation: ends the certificates, invitations and tokens that it may have. A rekey then replaces the
-//! root key. The reasons are in docs/adr.
+//! root key. The reasons are in docs/contributing/adr.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -9,7 +9,7 @@
 //! | the successor registers, and calls all members | `primary` |
 //! | the members and the former primary follow it | `controller::observe` |
 //!
-//! The reasons are in docs/adr.
+//! The reasons are in docs/contributing/adr.
 
 mod candidate;
 mod commit_probe;

@@ -10,7 +10,7 @@
 //! | an external task | [`DurabilityGate::confirm_task`] |
 //! | log shipping to a secondary that could not confirm it | [`SyncGate::until_shippable`] |
 //!
-//! The reasons are in docs/adr.
+//! The reasons are in docs/contributing/adr.
 
 mod confirmed_view;
 mod delegation;

@@ -4,7 +4,7 @@
 //! rows, the *directory*. A promoted cluster inherits the directory, so it admits all members, with their filters. Members authenticate each
 //! other by the fingerprints and certificate authorities in the directory, and find the current primary through `discovery`.
 //!
-//! The reasons are in docs/adr.
+//! The reasons are in docs/contributing/adr.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -11,7 +11,7 @@ use coffer_testkit::moto::{Moto, between};
 use coffer_types::{Clock, SystemClock};
 
 const OTHER: &str = "210987654321";
-/// The permissions that the README names.
+/// The permissions that the manual names.
 const LOOKUPS: &str = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Resource":"*",
     "Action":["ec2:DescribeInstances","iam:GetInstanceProfile","iam:GetRole","iam:GetUser","sts:AssumeRole"]}]}"#;
 
