@@ -75,7 +75,7 @@ fn check_all(node: &Node, root: &str, facts: &Value) {
 
 #[test]
 fn a_node_opens_data_of_each_release_and_accepts_writes() {
-    for release in ["c5bdec2", "21ca75b", "3a83311", "17148a5", "73e40c8"] {
+    for release in ["c5bdec2", "21ca75b", "3a83311", "17148a5", "73e40c8", "1ca6827"] {
         println!("release {release}");
         open_and_write(release);
     }
@@ -158,9 +158,8 @@ fn a_released_set_streams_and_keeps_its_filter() {
 
 #[test]
 fn a_released_set_fails_over_automatically() {
-    // In one test, because both sets have the same addresses.
-    fail_over("17148a5");
-    fail_over("73e40c8");
+    // In one test, because all sets have the same addresses.
+    ["17148a5", "73e40c8", "1ca6827"].into_iter().for_each(fail_over);
 }
 
 fn fail_over(release: &str) {
