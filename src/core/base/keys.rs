@@ -602,10 +602,14 @@ pub fn external_task(id: &str) -> RowKey {
 pub fn external_tasks(scope: Scope) -> KeyPrefix {
     KeyPrefix::new(scope, "sys/intent/")
 }
+/// The salt of the token of the idempotent login `id`.
+pub fn login_salt(id: &str) -> RowKey {
+    RowKey::new(scope_of(id), format!("sys/lease/login/{id}"))
+}
 /// Expiration queue: `due_ms` in fixed width, then the item (`lease/<id>` or `token/<hash>`).
 pub fn expiration(due_ms: u64, what: &str) -> RowKey {
     let scope = match what.split_once('/') {
-        Some(("token" | "lease" | "intent", id)) => scope_of(id),
+        Some(("token" | "lease" | "intent" | "login", id)) => scope_of(id),
         _ => Scope::Local,
     };
     RowKey::new(scope, format!("{EXPIRATIONS}{due_ms:016x}/{what}"))

@@ -66,6 +66,8 @@ mod tests {
                 keys::token_lease("local", &lease),
                 keys::irrevocable_lease(&lease),
                 keys::external_task(&lease),
+                keys::login_salt(&id),
+                keys::expiration(7, &format!("login/{id}")),
                 keys::expiration(7, &format!("lease/{lease}")),
             ];
             for row in rows {

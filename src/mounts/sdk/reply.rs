@@ -30,6 +30,8 @@ pub struct Reply {
     pub runs_in_background: bool,
     /// Whether the request has configured workload identity federation. The core then checks the mount's signing key.
     pub needs_identity_key: bool,
+    /// Whether a login has spent the last use of its credentials, so that the same request can't succeed again.
+    pub spends_credentials: bool,
     /// Whether the external task adds data to the response.
     pub awaits_task_result: bool,
     /// HTTP status, if a protocol requires another than the default for `body`.

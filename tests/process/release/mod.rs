@@ -9,6 +9,7 @@ mod deny {
 mod hvac;
 mod jepsen;
 mod released {
+    mod logins;
     mod plugins {
         mod catalog;
     }

@@ -45,6 +45,22 @@ pub fn log_in(node: &Client) -> String {
     wait_for("a portable token", TIMEOUT, || login(node).filter(|token| lookup(node, token).1["data"]["portable"] == true)).unwrap()
 }
 
+/// Sends a login, always with the same idempotency key.
+pub fn log_in_with_key(node: &Client, path: &str, login: &Value) -> Option<(u16, Value)> {
+    node.call_with("PUT", path, &[("X-Coffer-Idempotency-Key", "5f0c2a7e91d34b68a1c9e0f7")], Some(login))
+}
+
+/// Revokes a portable token at `primary`, and waits for its sweep.
+pub fn revoke_and_sweep(primary: &Cluster, token: &str) {
+    let node = primary.active();
+    let short_lived = token_in(&node.put_ok("auth/token/create-orphan", &primary.root, &json!({"policies": "default", "ttl": "2s"})));
+    let listed = text(&lookup(node, &short_lived).1["data"]["accessor"]);
+    node.put_ok("auth/token/revoke", &primary.root, &json!({ "token": token }));
+    // The same queue has both tokens, and the revoked one is due first.
+    let accessors = || node.call("LIST", "auth/token/accessors", &primary.root, None).unwrap().1.to_string();
+    wait_until("the sweep has passed the token", TIMEOUT, || !accessors().contains(&listed));
+}
+
 #[track_caller]
 pub fn wait_until_invalid(node: &Client, token: &str) {
     wait_until("the token is invalid", TIMEOUT, || lookup(node, token).0 == 403);

@@ -268,6 +268,11 @@ impl Dispatcher {
                     txn.delete(due.row.clone());
                     Ok(())
                 }
+                ExpiringItem::Login(id) => {
+                    txn.delete(keys::login_salt(id));
+                    txn.delete(due.row.clone());
+                    Ok(())
+                }
                 ExpiringItem::Lease(_) | ExpiringItem::RemainingLeases(_) | ExpiringItem::Intent(_) => continue,
             };
             match swept {
@@ -293,6 +298,7 @@ fn lane_of(txn: &mut Txn, item: &ExpiringItem) -> Lane {
             _ => Lane::Leases(String::new()),
         },
         ExpiringItem::Token(key) if is_portable(key) => Lane::PortableTokens,
+        ExpiringItem::Login(_) => Lane::PortableTokens,
         ExpiringItem::Intent(id) if is_portable(id) => Lane::PortableCleanup,
         ExpiringItem::RemainingLeases(key) if is_portable(key) => Lane::Tasks(String::new()),
         ExpiringItem::RemainingLeases(_) => Lane::PortableCleanup,

@@ -48,6 +48,8 @@ pub(super) enum ExpiringItem {
     Intent(String),
     /// Result of an activation token with this key: see `core::set::activation`.
     Activation(String),
+    /// Salt of the idempotent login with this id: see `access::token::repeatable`.
+    Login(String),
 }
 
 impl ExpirationEntry {
@@ -60,6 +62,7 @@ impl ExpirationEntry {
             ("token-leases", key) => ExpiringItem::RemainingLeases(key.to_owned()),
             ("lockout", name) => ExpiringItem::Lockout(name.to_owned()),
             ("activation", token) => ExpiringItem::Activation(token.to_owned()),
+            ("login", id) => ExpiringItem::Login(id.to_owned()),
             ("intent", id) => ExpiringItem::Intent(id.to_owned()),
             ("lease", id) => ExpiringItem::Lease(id.to_owned()),
             _ => return None,
@@ -319,6 +322,7 @@ impl LeaseManager {
             ExpiringItem::RemainingLeases(key) => format!("token-leases/{key}"),
             ExpiringItem::Lockout(name) => format!("lockout/{name}"),
             ExpiringItem::Activation(token) => format!("activation/{token}"),
+            ExpiringItem::Login(id) => format!("login/{id}"),
             ExpiringItem::Intent(id) => format!("intent/{id}"),
         };
         let later = self.ctx.now().0 + 3_600_000;

@@ -126,7 +126,7 @@ impl TokenStore {
         }
     }
 
-    /// Creates the token of a login. `path` is the complete path of the login. A portable token gets the id `repeatable_id`.
+    /// Creates the token of a login. `path` is the complete path of the login. `repeatable_id` is the id of a portable token.
     ///
     /// # Errors
     /// As [`TokenStore::create`], or if the login would create a root token.
@@ -162,7 +162,7 @@ impl TokenStore {
             ttl::grant(TtlLimits::from(mount), &terms, Ttl::ZERO, now, now).map_err(|past| EngineError::invalid(past.to_string()))?;
         let placement = self.login_placement(txn, mount, kind, grant.scope)?;
         let spec = TokenSpec {
-            id: repeatable_id.filter(|_| placement == Placement::Portable),
+            id: repeatable_id,
             home_mount: placement.home_mount(mount.id.as_str()).map(str::to_owned),
             kind,
             path: path.to_owned(),

@@ -24,6 +24,7 @@ pub(crate) mod lookup;
 mod metrics;
 mod pending;
 mod renew;
+pub(crate) mod repeatable;
 pub(crate) mod request;
 pub(crate) mod revoke;
 pub(crate) mod role;

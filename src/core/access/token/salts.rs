@@ -1,17 +1,14 @@
 //! Keys of the token store: for the HMAC of service tokens, and for the encryption of batch tokens. Read once and cached.
 
-use super::{TokenError, TokenStore, id};
-use crate::base::{CacheRegistry, RowCache, keys, portable};
+use super::{TokenError, TokenStore};
+use crate::base::{CacheRegistry, RowCache, keys};
 use coffer_barrier::{BarrierError, Txn, decrypt_value};
 use coffer_crypto::aead::{AeadKey, KEY_BYTES};
 use coffer_crypto::entropy::random_secret;
 use coffer_crypto::mac::MacKey;
-use coffer_sdk::Mount;
 use coffer_types::{RowKey, Secret};
 
 const SALT_BYTES: usize = 32;
-/// 144 bits, as in a random token.
-const REPEATABLE_ID_DIGITS: usize = 36;
 
 /// Cached keys.
 #[derive(Default)]
@@ -84,16 +81,6 @@ impl TokenStore {
             || Ok(self.committed(&keys::shared_batch_token_key())?.as_ref().map(SharedKeys::derive)),
             |keys, shared| keys.shared = Some(shared.clone()),
         )
-    }
-
-    /// Returns the portable token that every site derives from the same `login` at `mount`.
-    ///
-    /// # Errors
-    /// If the keys cannot be read.
-    pub fn repeatable_id(&self, mount: &Mount, login: &[u8]) -> Result<Option<Secret<String>>, TokenError> {
-        let Some(keys) = self.shared_keys()? else { return Ok(None) };
-        let random = Secret::new([id::SERVICE_PREFIX, &keys.login.sign_hex(login)[..REPEATABLE_ID_DIGITS]].concat());
-        Ok(Some(Secret::new(portable::new_id(random.expose(), Some(mount.id.as_str()), &mount.namespace.id))))
     }
 
     /// Reads the committed row, whatever a transaction has written. `None` on a node without keys, which is being initialized.

@@ -37,6 +37,7 @@ pub(super) fn login(cache: &LoginCache, call: &Call<'_>, storage: &mut Storage<'
     let name = cache.role_names.get(storage, &id_row, |storage| storage.get_json(&id_row))?.ok_or_else(|| error(false))?;
     let role = cache.roles.get(storage, &roles::row(&name), |storage| Role::load(storage, &name))?.ok_or_else(|| error(false))?;
     let mut grant = role.token.grant();
+    let mut spends_credentials = false;
     if role.bind_secret_id {
         let id = call.data().required_text("secret_id")?;
         let secret_ids = SecretIds::of(&role);
@@ -48,6 +49,7 @@ pub(super) fn login(cache: &LoginCache, call: &Call<'_>, storage: &mut Storage<'
         }
         check_address(&secret_id.cidr_list, remote, "secret ID")?;
         secret_ids.take_use(storage, &accessor, &secret_id, call.now);
+        spends_credentials = secret_id.num_uses == 1;
         grant.metadata = secret_id.metadata;
         if !secret_id.token_bound_cidrs.is_empty() {
             grant.bound_cidrs = secret_id.token_bound_cidrs;
@@ -56,7 +58,8 @@ pub(super) fn login(cache: &LoginCache, call: &Call<'_>, storage: &mut Storage<'
     check_address(&role.secret_id_bound_cidrs, remote, "role")?;
     grant.metadata.insert(ROLE_NAME.to_owned(), String::clone(&name));
     let display_name = call.mount.path.trim_end_matches('/').trim_start_matches("auth/").replace('/', "-");
-    Ok(Body::Login(Box::new(Grant { display_name, alias: role.role_id.clone(), alias_metadata: grant.metadata.clone(), ..grant })).into())
+    let grant = Grant { display_name, alias: role.role_id.clone(), alias_metadata: grant.metadata.clone(), ..grant };
+    Ok(Reply { spends_credentials, ..Body::Login(Box::new(grant)).into() })
 }
 
 fn check_address(cidrs: &[String], remote: Option<IpAddr>, of: &str) -> Result<(), EngineError> {

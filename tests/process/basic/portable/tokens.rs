@@ -6,7 +6,8 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use crate::support::portable::{
-    add_app_role, enable, log_in, lookup, new_secret_id, promote, start_pair, text, token_in, wait_until_invalid,
+    add_app_role, enable, log_in, log_in_with_key, lookup, new_secret_id, promote, revoke_and_sweep, start_pair, text, token_in,
+    wait_until_invalid,
 };
 use crate::support::roles::TIMEOUT;
 use crate::support::sync_replication::{CONFIG, check, put_eventually};
@@ -91,6 +92,24 @@ fn a_repeated_login_gets_the_same_token_and_a_repeated_write_is_refused() {
     check(repeat("PUT", "auth/token/create"), 500, "not repeated");
     check(repeat("DELETE", "shared/old"), 500, "not repeated");
     check(a.get("shared/old", &token), 200, "old");
+}
+
+#[test]
+fn a_repeated_login_never_recreates_a_revoked_token() {
+    let folder = tempfile::tempdir().unwrap();
+    let [first, second] = start_pair(folder.path());
+    let (a, b) = (first.active(), second.active());
+    add_app_role(&second);
+    put_eventually(a, &first.root, "auth/approle/role/app", &json!({"secret_id_num_uses": 5}));
+    for (path, login) in [("auth/userpass/login/tester", json!({"password": "changeme"})), ("auth/approle/login", new_secret_id(&second))] {
+        let token = token_in(&log_in_with_key(b, path, &login).unwrap().1);
+        check(log_in_with_key(a, path, &login), 200, &token);
+        revoke_and_sweep(&first, &token);
+        wait_until_invalid(b, &token);
+        let repetitions = [b, a].map(|node| log_in_with_key(node, path, &login));
+        assert_eq!([a, b].map(|node| lookup(node, &token).0), [403; 2], "{path}");
+        repetitions.into_iter().for_each(|response| check(response, 400, "no longer valid"));
+    }
 }
 
 #[test]

@@ -126,7 +126,8 @@ impl Logins {
         let entity = entity.map(|resolved| resolved.entity.as_ref());
         let path = request.ctx.request.path.as_str();
         let entity_id = entity.map_or("", |entity| &entity.id);
-        let mut token = self.tokens.login(txn, &mounted.mount, path, grant, entity_id, self.repeatable_id(request)?, request.ctx.now)?;
+        let id = self.repeatable_id(request, reply, &grant, txn)?;
+        let mut token = self.tokens.login(txn, &mounted.mount, path, grant, entity_id, id, request.ctx.now)?;
         reply.warnings.append(&mut token.warnings);
         Ok(Some(LoginToken { auth: token.auth(entity, request.ctx.now), is_pending: false }))
     }

@@ -1,27 +1,26 @@
-//! Idempotent logins. The portable token is derived from the request and its random key, so any site finds it again when the response
-//! was lost, although the secret ID is spent.
-
-use std::time::Duration;
+//! Idempotent logins: with the same key, any site finds the portable token again when the response was lost, although the secret ID is
+//! spent. Not here: how the token is derived (`access::token::repeatable`).
 
 use serde_json::json;
 
 use super::Logins;
 use crate::access::token::TokenError;
+use crate::access::token::repeatable::{REPETITION_WINDOW, RepeatableLogin};
 use crate::access::token::spec::auth_block;
 use crate::base::{Placement, SiteSet as _, portable};
 use crate::pipeline::prepare::{AuthorizedRequest, RequestOrigin};
 use coffer_barrier::Txn;
-use coffer_sdk::{Body, EngineError, Reply};
+use coffer_sdk::{Body, EngineError, Grant, Reply};
 use coffer_types::site_headers::IDEMPOTENCY_KEY;
 use coffer_types::{Secret, Timestamp};
 
 const KEY_CHARS_MIN: usize = 22;
-/// Time for which the key stands in for the credentials.
-const WINDOW: Duration = Duration::from_secs(120);
+const EXPIRED: &str = "this X-Coffer-Idempotency-Key has expired: send a new one with each login";
+const REVOKED: &str = "the token of this X-Coffer-Idempotency-Key is no longer valid: send a new key with each login";
 
 impl Logins {
-    /// Returns the id of the portable token that the request gets, if it is a login with a key.
-    pub fn repeatable_id(&self, request: &AuthorizedRequest<'_>) -> Result<Option<Secret<String>>, EngineError> {
+    /// Returns `None` unless the request is a login with a key, at a mount that issues portable tokens.
+    fn repeatable_login<'r>(&self, request: &'r AuthorizedRequest<'_>) -> Result<Option<RepeatableLogin<'r>>, EngineError> {
         let sent = request.ctx.request;
         let Some(key) = sent.headers.get(IDEMPOTENCY_KEY).and_then(|values| values.first()) else { return Ok(None) };
         if key.len() < KEY_CHARS_MIN {
@@ -35,7 +34,26 @@ impl Logins {
         }
         let certificate = sent.connection.certificates.first().map(hex::encode);
         let login = Secret::new(json!([key, sent.path.as_str(), sent.data.0, certificate]).to_string());
-        Ok(self.tokens.repeatable_id(&mounted.mount, login.expose().as_bytes())?)
+        Ok(self.tokens.repeatable_login(&mounted.mount, login)?)
+    }
+
+    /// Returns the id for the token of `grant`, if a repetition of the login must find it.
+    pub(super) fn repeatable_id(
+        &self,
+        request: &AuthorizedRequest<'_>,
+        reply: &Reply,
+        grant: &Grant,
+        txn: &mut Txn,
+    ) -> Result<Option<Secret<String>>, EngineError> {
+        let Some(login) = self.repeatable_login(request)? else { return Ok(None) };
+        if !self.stores_portable_token(request, grant, txn)? {
+            return Ok(None);
+        }
+        // The repetition can't log in again, so it must find the token even at a node that reads no salt.
+        if reply.spends_credentials {
+            return Ok(Some(login.unsalted_token()));
+        }
+        Ok(Some(login.record_token(txn, self.context.entropy.as_ref(), request.ctx.now)))
     }
 
     /// Refuses to spend a secret ID on a local token if the client may repeat the login: the repetition would find neither.
@@ -45,22 +63,29 @@ impl Logins {
             return Ok(());
         }
         let falls_back = self.login_placement(request, reply, txn)? == Some(Placement::Fallback);
-        if falls_back && portable::writes_primary_rows(txn) && self.repeatable_id(request)?.is_some() {
+        if falls_back && portable::writes_primary_rows(txn) && self.repeatable_login(request)?.is_some() {
             return Err(EngineError::Unavailable("this login needs a primary, and has spent nothing: try again".to_owned()));
         }
         Ok(())
     }
 
     /// Returns the token of an earlier run of this login.
+    ///
+    /// # Errors
+    /// If that token was revoked, and the run is still recorded.
     pub fn find_earlier_login(&self, request: &AuthorizedRequest<'_>, txn: &mut Txn) -> Result<Option<Reply>, EngineError> {
-        let Some(id) = self.repeatable_id(request)? else { return Ok(None) };
+        let Some(login) = self.repeatable_login(request)? else { return Ok(None) };
+        let recorded = login.recorded_token(txn)?;
+        let is_recorded = recorded.is_some();
+        let id = recorded.unwrap_or_else(|| login.unsalted_token());
         let ctx = request.ctx;
         let token = match self.tokens.authenticate(txn, &id, &ctx.request.connection, ctx.now) {
+            Err(TokenError::Unknown) if is_recorded => return Err(EngineError::invalid(REVOKED)),
             Err(TokenError::Unknown) => return Ok(None),
-            found => found?,
+            result => result?,
         };
-        if ctx.now.since(Timestamp(token.entry.issued_ms)) > WINDOW {
-            return Err(EngineError::invalid("this X-Coffer-Idempotency-Key has expired: send a new one with each login"));
+        if ctx.now > Timestamp(token.entry.issued_ms).plus(REPETITION_WINDOW) {
+            return Err(EngineError::invalid(EXPIRED));
         }
         let caller = self.identities.resolve_caller(token.caller())?;
         Ok(Some(Body::Auth(Box::new(auth_block(id, &token.entry, caller.entity.as_deref(), ctx.now))).into()))
