@@ -331,6 +331,12 @@ pub struct PrimaryCall {
     /// The secondary reads the failover group while it waits.
     #[prost(bool, tag = "14")]
     pub proves_primacy: bool,
+    /// Epoch of the entity in which the caller's token was issued. The primary rejects an earlier one than its own.
+    #[prost(uint64, optional, tag = "15")]
+    pub entity_epoch: ::core::option::Option<u64>,
+    /// Key of the portable token that must be valid at the primary: the caller's, or the parent of its batch token.
+    #[prost(string, optional, tag = "16")]
+    pub portable_key: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Nested message and enum types in `PrimaryCall`.
 pub mod primary_call {

@@ -155,7 +155,7 @@ impl LeasesApi {
     }
 
     async fn revoke(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-        self.leases.revoke_for_client(txn, &self.lease_id(call)?).await?;
+        self.leases.revoke_for_client(txn, &self.lease_id(call)?, call.caller).await?;
         revoked(call)
     }
 

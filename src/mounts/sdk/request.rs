@@ -312,6 +312,10 @@ pub struct Caller {
     pub accessor: Option<Accessor>,
     /// HMAC of the caller's token, which identifies its cubbyhole. Never the token.
     pub token_key: Option<String>,
+    /// Key of the portable token whose revocation revokes the caller's token: its own, or the parent of a batch token.
+    pub portable_key: Option<String>,
+    /// Epoch of the entity in which the caller's token was issued. The token is invalid in a later one.
+    pub entity_epoch: Option<u64>,
     /// Display name for the audit log.
     pub display_name: String,
     /// Namespace of the caller's token.

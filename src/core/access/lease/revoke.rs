@@ -24,7 +24,7 @@ impl LeaseManager {
     /// If the engine fails to revoke it.
     pub(crate) async fn revoke(&self, txn: &mut Txn, id: &str) -> Result<(), EngineError> {
         if is_portable_secret(txn, id)? {
-            let Some(removal) = Box::pin(self.revoke_portable(id)).await? else { return Ok(()) };
+            let Some(removal) = Box::pin(self.revoke_portable(id, None)).await? else { return Ok(()) };
             return self.settle(removal, self.ctx.now()).await;
         }
         match find(txn, id)? {

@@ -15,7 +15,7 @@ use super::{LeaseManager, metrics};
 use crate::access::Lease;
 use crate::base::{keys, portable};
 use coffer_barrier::Txn;
-use coffer_sdk::EngineError;
+use coffer_sdk::{Caller, EngineError};
 
 /// Time for which the primary leaves a due lease to an owner that is connected.
 const OWNER_GRACE_MS: u64 = 30_000;
@@ -78,9 +78,13 @@ impl LeaseManager {
         Ok(())
     }
 
-    /// Revokes a portable lease, in transactions of its own. Returns one that only deletes its rows, if that is left to do.
-    pub(super) async fn revoke_portable(&self, id: &str) -> Result<Option<Txn>, EngineError> {
+    /// Revokes a portable lease, in transactions of its own. Returns one that only deletes its rows, if that is left to do. The token
+    /// of `caller` is a precondition of the first.
+    pub(super) async fn revoke_portable(&self, id: &str, caller: Option<&Caller>) -> Result<Option<Txn>, EngineError> {
         let recorded = self.ctx.write(|txn| {
+            if let Some(caller) = caller {
+                self.tokens.check_caller(txn, caller, self.ctx.now())?;
+            }
             let Some(LeaseRecord::Secret(lease)) = find(txn, id)? else { return Ok(()) };
             self.check_revocable(txn, &lease)?;
             self.record_revocation(txn, &lease)
@@ -104,11 +108,11 @@ impl LeaseManager {
     ///
     /// # Errors
     /// If the engine fails to revoke the lease.
-    pub(crate) async fn revoke_for_client(self: &Arc<Self>, txn: &mut Txn, id: &str) -> Result<(), EngineError> {
+    pub(crate) async fn revoke_for_client(self: &Arc<Self>, txn: &mut Txn, id: &str, caller: &Caller) -> Result<(), EngineError> {
         if !is_portable_secret(txn, id)? {
             return self.revoke(txn, id).await;
         }
-        let Some(removal) = Box::pin(self.revoke_portable(id)).await? else { return Ok(()) };
+        let Some(removal) = Box::pin(self.revoke_portable(id, Some(caller))).await? else { return Ok(()) };
         let guard = RemovalGuard::new(self.clone(), id.to_owned());
         self.spawn(async move {
             // Otherwise the recorded revocation is attempted again.
@@ -242,6 +246,16 @@ mod tests {
         fixture.sweep().await;
         assert_eq!(*fixture.mounts.revoked.lock(), [id]);
         assert_eq!(listed().await["lease_count"], 0);
+    }
+
+    #[tokio::test]
+    async fn the_revocation_of_a_lease_checks_its_caller_in_its_own_transaction() {
+        let (fixture, _site, id) = with_lease().await;
+        let caller = Caller { entity_id: "leaver".to_owned(), entity_epoch: Some(0), ..Caller::default() };
+        let mut txn = fixture.node.context.begin().unwrap();
+        fixture.write(|txn| Ok(crate::access::entity_epoch::raise(txn, "leaver", fixture.now())?)).await.unwrap();
+        assert!(matches!(fixture.leases.revoke_for_client(&mut txn, &id, &caller).await, Err(EngineError::Denied)));
+        assert!(fixture.mounts.revoked.lock().is_empty());
     }
 
     #[tokio::test]

@@ -28,9 +28,12 @@ pub struct ValidToken {
 impl ValidToken {
     /// Returns the caller without its entity, which `IdentityStore::resolve_caller` adds.
     pub fn caller(&self) -> Caller {
+        let stored_key = if self.entry.is_batch { &self.entry.parent } else { &self.key };
         Caller {
             accessor: (!self.entry.accessor.is_empty()).then(|| Accessor::new(&self.entry.accessor)),
             token_key: (!self.entry.is_batch).then(|| self.key.clone()),
+            portable_key: portable::is_portable(stored_key).then(|| stored_key.clone()),
+            entity_epoch: (!self.entry.entity_id.is_empty()).then_some(self.entry.entity_epoch),
             display_name: self.entry.display_name.clone(),
             namespace: self.entry.namespace.clone(),
             policies: self.entry.policies.clone(),
@@ -91,16 +94,38 @@ impl TokenStore {
         }
         super::metrics::LOOKED_UP.increment(1);
         let key = self.hash_token(txn, token)?;
-        let entry = if id::is_batch(text) {
-            Arc::new(self.open_batch(txn, text, now)?)
-        } else {
-            self.entries.get(txn, &keys::token(&key))?.filter(|entry| entry.is_live(now)).ok_or(TokenError::Unknown)?
-        };
-        if portable::is_portable(&key) || portable::is_portable(&entry.parent) {
-            self.check_portable(&entry)?;
+        let entry = if id::is_batch(text) { Arc::new(self.open_batch(txn, text, now)?) } else { self.live_entry(txn, &key, now)? };
+        self.check_entry(txn, &key, &entry, now)?;
+        Ok(ValidToken { entry, key })
+    }
+
+    /// Validates the token of a caller again, as far as shared rows decide: for a transaction that has not authenticated it, on the
+    /// primary or here. Those rows become preconditions of `txn`.
+    ///
+    /// # Errors
+    /// `Unknown` if a portable token, one of its ancestors or the entity of any token was revoked.
+    pub fn check_caller(&self, txn: &mut Txn, caller: &Caller, now: Timestamp) -> Result<(), TokenError> {
+        if let Some(epoch) = caller.entity_epoch
+            && epoch < entity_epoch::current(txn, &caller.entity_id)?
+        {
+            return Err(TokenError::Unknown);
         }
-        let is_live = self.has_namespace(&entry)? && self.has_owners(txn, &entry)? && self.has_live_ancestors(txn, &entry.parent, now)?;
-        if is_live { Ok(ValidToken { entry, key }) } else { Err(TokenError::Unknown) }
+        let Some(key) = &caller.portable_key else { return Ok(()) };
+        let entry = self.live_entry(txn, key, now)?;
+        self.check_entry(txn, key, &entry, now)
+    }
+
+    fn live_entry(&self, txn: &mut Txn, key: &str, now: Timestamp) -> Result<Arc<TokenEntry>, TokenError> {
+        self.entries.get(txn, &keys::token(key))?.filter(|entry| entry.is_live(now)).ok_or(TokenError::Unknown)
+    }
+
+    /// Checks that a live token was not revoked indirectly.
+    fn check_entry(&self, txn: &mut Txn, key: &str, entry: &TokenEntry, now: Timestamp) -> Result<(), TokenError> {
+        if portable::is_portable(key) || portable::is_portable(&entry.parent) {
+            self.check_portable(entry)?;
+        }
+        let is_live = self.has_namespace(entry)? && self.has_owners(txn, entry)? && self.has_live_ancestors(txn, &entry.parent, now)?;
+        if is_live { Ok(()) } else { Err(TokenError::Unknown) }
     }
 
     fn check_portable(&self, entry: &TokenEntry) -> Result<(), TokenError> {

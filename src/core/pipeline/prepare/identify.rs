@@ -51,6 +51,10 @@ impl Preparer {
         }
         let identity = Self::record_caller_tokens(|| self.authenticate(txn, ctx, &routed))?;
         trail.set_identity(&identity);
+        // A secondary that is behind accepts revoked tokens.
+        if matches!(ctx.origin, RequestOrigin::Secondary { .. }) {
+            Self::record_caller_tokens(|| self.tokens.check_caller(txn, &identity.caller, ctx.now)).map_err(rejection)?;
+        }
         Ok(IdentifiedRequest { ctx, routed, identity })
     }
 
@@ -109,14 +113,19 @@ impl Preparer {
                 Err(EngineError::Denied) => Err(RequestError::Denied),
                 Err(error) => Err(error.into()),
             },
-            Err(TokenError::Barrier(error)) => Err(EngineError::Barrier(error).into()),
-            Err(TokenError::Sealed(_)) => Err(RequestError::Sealed),
             Err(TokenError::Stale(_)) if is_open && is_operational(ctx.request.path.as_str()) => Ok(RequestIdentity::default()),
-            Err(TokenError::Stale(reason)) => Err(EngineError::Unavailable(reason).into()),
-            Err(_) if is_open => Ok(RequestIdentity::default()),
-            Err(TokenError::Unknown) => Err(RequestError::BadToken),
-            Err(TokenError::WrongAddress) => Err(RequestError::Denied),
+            Err(TokenError::Unknown | TokenError::WrongAddress) if is_open => Ok(RequestIdentity::default()),
+            Err(error) => Err(rejection(error)),
         }
+    }
+}
+
+fn rejection(error: TokenError) -> RequestError {
+    match error {
+        TokenError::Unknown => RequestError::BadToken,
+        TokenError::WrongAddress => RequestError::Denied,
+        TokenError::Sealed(_) => RequestError::Sealed,
+        TokenError::Stale(_) | TokenError::Barrier(_) => EngineError::from(error).into(),
     }
 }
 

@@ -1,9 +1,7 @@
 //! Requests of secondaries, on the primary.
 //!
-//! The primary trusts a secondary to authenticate clients, and authorizes the requests itself. It runs shared writes only: its own tokens,
-//! leases and local mounts are not accessible.
-
-use std::collections::BTreeMap;
+//! The primary trusts a secondary to authenticate clients, but not to have received every revocation: it checks the caller's token, and
+//! authorizes the requests itself. It runs shared writes only: its own tokens, leases and local mounts are not accessible.
 
 use serde_json::{Value, json};
 
@@ -14,8 +12,7 @@ use crate::pipeline::prepare::{ApprovalSource, DURABILITY_HEADER, RequestContext
 use crate::pipeline::remote::{PrimaryCall, run_lease_operation};
 use crate::set::{Offer, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_sdk::{Caller, ClientConnection, EngineError, FieldData, Request};
-use coffer_types::limits::TOKEN_BYTES_MAX;
-use coffer_types::{Accessor, ApiPath, NamespaceId, RequestId, Scope};
+use coffer_types::{ApiPath, RequestId, Scope};
 
 fn approximate_size(value: &Value) -> usize {
     match value {
@@ -30,7 +27,7 @@ impl Pipeline {
     /// Runs a call or a shared write of a secondary. `None` if another node must run it.
     pub async fn serve_secondary(&self, secondary_id: &str, mut message: PrimaryWriteRequest) -> Option<PrimaryWriteResponse> {
         let result = match PrimaryCall::decode(&mut message) {
-            Some(Ok(call)) => Box::pin(self.serve_call(secondary_id, call, message.offer)).await,
+            Some(Ok(call)) => Box::pin(self.serve_call(secondary_id, call, &message.caller(), message.offer)).await,
             Some(Err(_)) => Err(EngineError::Invalid(format!("invalid call of {}", message.path)).into()),
             None => self.serve_write(secondary_id, message).await,
         };
@@ -42,7 +39,13 @@ impl Pipeline {
     }
 
     /// Runs a call. If it writes, holds its response as that of a request.
-    async fn serve_call(&self, secondary_id: &str, call: PrimaryCall, mut offer: Offer) -> Result<PrimaryWriteResponse, RequestError> {
+    async fn serve_call(
+        &self,
+        secondary_id: &str,
+        call: PrimaryCall,
+        caller: &Caller,
+        mut offer: Offer,
+    ) -> Result<PrimaryWriteResponse, RequestError> {
         if self.lifecycle.node_state() != NodeState::Active || !self.context.store.role().is_primary() {
             return Err(RequestError::NoActive);
         }
@@ -53,7 +56,7 @@ impl Pipeline {
         // Every release waits for the record of its commit, and that copy is all that `async` asks for.
         let has_own_copy = matches!(&call, PrimaryCall::Commit(writes) if !writes.needs_confirmation);
         let mut response = PrimaryWriteResponse::default();
-        let result = Footprint::scope(footprint.clone(), self.run_call(secondary_id, call, offer, &mut response.warnings)).await;
+        let result = Footprint::scope(footprint.clone(), self.run_call(secondary_id, call, caller, offer, &mut response.warnings)).await;
         response.position = self.context.store.positions().performance;
         if let Some(footprint) = footprint
             && !result.as_ref().is_err_and(|error| self.must_run_elsewhere(error))
@@ -74,11 +77,12 @@ impl Pipeline {
         &self,
         secondary_id: &str,
         call: PrimaryCall,
+        caller: &Caller,
         offer: Offer,
         warnings: &mut Vec<String>,
     ) -> Result<Value, RequestError> {
         Ok(match call {
-            PrimaryCall::Admit(login) => json!(self.stages.logins.admit_for_secondary(&login).await?),
+            PrimaryCall::Admit(login) => json!(self.stages.logins.admit_for_secondary(&login, caller).await?),
             PrimaryCall::UsePasscodes(used) => json!(self.stages.logins.use_passcodes_of_secondary(&used).await?),
             PrimaryCall::Report(report) => self.reporter.merge_report(&report, Scope::Shared).await.map(|()| Value::Null)?,
             PrimaryCall::LeaseOperation(operation) => run_lease_operation(&self.context, &self.stages.mounts, &operation).await?.into(),
@@ -94,16 +98,7 @@ impl Pipeline {
 
     async fn serve_write(&self, secondary_id: &str, message: PrimaryWriteRequest) -> Result<PrimaryWriteResponse, RequestError> {
         let (call, durability) = message.split_durability();
-        let caller = Caller {
-            accessor: Some(call.accessor).filter(|text| !text.is_empty() && text.len() <= TOKEN_BYTES_MAX).map(Accessor::new),
-            token_key: None,
-            display_name: call.display_name,
-            namespace: NamespaceId::new(&call.namespace),
-            policies: call.policies,
-            meta: BTreeMap::new(),
-            entity_id: call.entity_id,
-            entity: None,
-        };
+        let caller = call.caller();
         let path = ApiPath::parse(&call.path).map_err(|_| EngineError::invalid("invalid path"))?;
         let request = Request {
             id: RequestId::new(call.request_id),

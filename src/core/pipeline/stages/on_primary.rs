@@ -54,7 +54,9 @@ impl Stages {
         match &reply.body {
             Body::Login(_) => self.log_in_by_primary(request, reply).await.map(Attempt::Done),
             // This cluster creates the tokens of its clients.
-            Body::Auth(auth) => Box::pin(self.logins.create_entity_on_primary(auth, txn)).await.map(|()| Attempt::CONFLICT),
+            Body::Auth(auth) => {
+                Box::pin(self.logins.create_entity_on_primary(auth, &request.identity.caller, txn)).await.map(|()| Attempt::CONFLICT)
+            }
             _ => self.run_on_primary(request).await.map(Attempt::Done),
         }
     }
@@ -102,9 +104,13 @@ impl Stages {
         if matches!(ctx.origin, RequestOrigin::Secondary { .. }) {
             return Err(EngineError::Unavailable("this cluster is a secondary itself".to_owned()).into());
         }
-        let message = PrimaryWriteRequest::of(ctx.request, &identity.caller).with_durability(requested_durability(ctx.request)?);
-        let reply =
-            self.primary.forward(PrimaryWriteRequest { approval: ctx.approvals.approval().cloned(), ..message }, may_restart).await?;
+        let mut message = PrimaryWriteRequest::of(ctx.request, &identity.caller).with_durability(requested_durability(ctx.request)?);
+        message.approval = ctx.approvals.approval().cloned();
+        // The primary has checked the token when it committed this use. The last use has revoked it since.
+        if request.has_limited_token() && ctx.approvals.resumed().is_none() {
+            message.portable_key = None;
+        }
+        let reply = self.primary.forward(message, may_restart).await?;
         if reply.status >= 400 && reply.data.is_none() {
             return Err(RequestError::Upstream { status: reply.status, errors: reply.errors });
         }

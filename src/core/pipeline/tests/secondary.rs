@@ -272,6 +272,8 @@ fn call(path: &str, policies: &[&str]) -> PrimaryWriteRequest {
         policies: policies.iter().map(|name| (*name).to_owned()).collect(),
         display_name: "from afar".to_owned(),
         entity_id: String::new(),
+        entity_epoch: None,
+        portable_key: None,
         accessor: String::new(),
         remote: String::new(),
         wrap_ttl: None,

@@ -21,7 +21,8 @@ use coffer_raft::Member;
 use coffer_rules::{Delegation, Durability};
 use coffer_sdk::{ByteStream, Caller, Operation, Request, StreamedBody};
 use coffer_shipping::AuditTrialResult;
-use coffer_types::{Position, Timestamp, Ttl, WalIndex};
+use coffer_types::limits::TOKEN_BYTES_MAX;
+use coffer_types::{Accessor, NamespaceId, Position, Timestamp, Ttl, WalIndex};
 
 /// Marks a forwarded request, which is never forwarded again. A client that sends the header affects only its own request.
 pub const FORWARDED_HEADER: &str = "x-coffer-forwarded";
@@ -76,7 +77,7 @@ pub struct Offer {
     pub proves_primacy: bool,
 }
 
-/// A shared write that a secondary forwards to the primary. The primary authorizes it again.
+/// A shared write that a secondary forwards to the primary. The primary checks its caller, and authorizes it again.
 #[derive(Clone, PartialEq)]
 pub struct PrimaryWriteRequest {
     /// Id of the request, equal in both audit logs.
@@ -95,6 +96,10 @@ pub struct PrimaryWriteRequest {
     pub display_name: String,
     /// The caller's identity entity, or empty.
     pub entity_id: String,
+    /// See [`Caller::entity_epoch`]. The primary checks it.
+    pub entity_epoch: Option<u64>,
+    /// See [`Caller::portable_key`]. The primary checks that token.
+    pub portable_key: Option<String>,
     /// Accessor of the caller's token on the secondary, for the audit log.
     pub accessor: String,
     /// The client's address.
@@ -119,11 +124,32 @@ impl PrimaryWriteRequest {
             policies: caller.policies.clone(),
             display_name: caller.display_name.clone(),
             entity_id: caller.entity_id.clone(),
+            entity_epoch: caller.entity_epoch,
+            portable_key: caller.portable_key.clone(),
             accessor: caller.accessor.as_ref().map(|accessor| accessor.as_str().to_owned()).unwrap_or_default(),
             remote: request.connection.remote.map(|remote| remote.to_string()).unwrap_or_default(),
             wrap_ttl: request.wrap_ttl,
             approval: None,
             offer: Offer::default(),
+        }
+    }
+
+    /// Makes the token of `caller` a precondition of a request of this cluster.
+    pub fn for_caller(self, caller: &Caller) -> Self {
+        Self { entity_id: caller.entity_id.clone(), entity_epoch: caller.entity_epoch, portable_key: caller.portable_key.clone(), ..self }
+    }
+
+    /// Returns the caller, as the secondary has authenticated it.
+    pub fn caller(&self) -> Caller {
+        Caller {
+            accessor: Some(&self.accessor).filter(|text| !text.is_empty() && text.len() <= TOKEN_BYTES_MAX).map(Accessor::new),
+            portable_key: self.portable_key.clone(),
+            entity_epoch: self.entity_epoch,
+            display_name: self.display_name.clone(),
+            namespace: NamespaceId::new(&self.namespace),
+            policies: self.policies.clone(),
+            entity_id: self.entity_id.clone(),
+            ..Caller::default()
         }
     }
 
@@ -153,6 +179,8 @@ impl PrimaryWriteRequest {
             policies: Vec::new(),
             display_name: String::new(),
             entity_id: String::new(),
+            entity_epoch: None,
+            portable_key: None,
             accessor: String::new(),
             remote: String::new(),
             wrap_ttl: None,

@@ -497,6 +497,8 @@ fn a_write() -> PrimaryWriteRequest {
         policies: vec!["dev".into()],
         display_name: String::new(),
         entity_id: String::new(),
+        entity_epoch: None,
+        portable_key: None,
         accessor: String::new(),
         remote: String::new(),
         wrap_ttl: Some(coffer_types::Ttl(60)),

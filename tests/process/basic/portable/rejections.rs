@@ -2,8 +2,10 @@
 
 use std::fs;
 use std::path::Path;
+use std::thread;
+use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::support::portable::{enable, log_in, lookup, start_pair, text, token_in, wait_until_invalid};
 use crate::support::relay::Relay;
@@ -26,28 +28,33 @@ fn start_proxy(folder: &Path, addresses: &str) -> Node {
     proxy
 }
 
+/// Starts a pair whose secondary reaches the primary through a relay.
+fn start_relayed_pair(folder: &Path) -> ([Cluster; 2], Relay) {
+    let mut relay = None;
+    let first = Cluster::start_with(folder, "first", 1, |node| relay = Some(Relay::to_cluster_port(node)));
+    first.active().put_ok("sys/mounts/shared", &first.root, &json!({"type": "kv"}));
+    first.active().put_ok("shared/app", &first.root, &json!({"v": "confidential"}));
+    enable_primary(&first, &json!({}));
+    let mut second = Cluster::start(folder, "second", 1);
+    second.token = activate(first.active(), &first.root, &second, "second");
+    let sites = [first, second];
+    enable(&sites);
+    (sites, relay.unwrap())
+}
+
 #[test]
 fn a_site_that_is_cut_off_gets_no_token_that_the_primary_has_rejected() {
     let folder = tempfile::tempdir().unwrap();
-    let mut relay = None;
-    let first = Cluster::start_with(folder.path(), "first", 1, |node| relay = Some(Relay::to_cluster_port(node)));
-    let root = first.root.clone();
-    first.active().put_ok("sys/mounts/shared", &root, &json!({"type": "kv"}));
-    first.active().put_ok("shared/app", &root, &json!({"v": "confidential"}));
-    enable_primary(&first, &json!({}));
-    let mut second = Cluster::start(folder.path(), "second", 1);
-    second.token = activate(first.active(), &root, &second, "second");
-    let sites = [first, second];
-    enable(&sites);
+    let (sites, relay) = start_relayed_pair(folder.path());
+    let root = &sites[0].root;
     let (primary, cut_off) = (sites[0].active(), sites[1].active());
     let addresses = addresses([primary, cut_off]);
     let proxy = start_proxy(folder.path(), &addresses);
     let token = log_in(primary);
     wait_until_equal(primary, cut_off);
 
-    let relay = relay.unwrap();
     relay.hold();
-    primary.put_ok("auth/token/revoke", &root, &json!({ "token": token }));
+    primary.put_ok("auth/token/revoke", root, &json!({ "token": token }));
     check(cut_off.get("shared/app", &token), 200, "confidential");
 
     check(proxy.get("shared/app", &token), 403, "invalid token");
@@ -56,6 +63,67 @@ fn a_site_that_is_cut_off_gets_no_token_that_the_primary_has_rejected() {
     assert!(code == 2 && output.contains("invalid token"), "{output}");
     // A local token is valid at one site only.
     check(proxy.get("shared/app", &sites[1].token), 200, "confidential");
+}
+
+/// Delays the link, runs `change` at the primary, and sends `request` to the secondary, which lacks that change until it has begun.
+fn send_while_behind<T: Send>(sites: &[Cluster; 2], relay: &Relay, change: impl FnOnce(), request: impl FnOnce() -> T + Send) -> T {
+    wait_until_equal(sites[0].active(), sites[1].active());
+    relay.hold();
+    change();
+    thread::scope(|scope| {
+        let response = scope.spawn(request);
+        thread::sleep(Duration::from_millis(500));
+        relay.pass(usize::MAX);
+        response.join().unwrap()
+    })
+}
+
+#[test]
+fn the_primary_commits_no_write_of_a_token_that_it_has_revoked() {
+    let folder = tempfile::tempdir().unwrap();
+    let (sites, relay) = start_relayed_pair(folder.path());
+    let (primary, behind, root) = (sites[0].active(), sites[1].active(), &sites[0].root);
+    primary.put_ok("auth/token/roles/ci", root, &json!({"allowed_entity_aliases": "build"}));
+    let revoke = |token: &str| drop(primary.put_ok("auth/token/revoke", root, &json!({ "token": token })));
+    let mut accepted = Vec::new();
+    let mut expect_rejection = |case, change: &dyn Fn(), token: &str, path, body: Value| {
+        let (status, _) = send_while_behind(&sites, &relay, change, || behind.put(path, token, &body)).unwrap();
+        accepted.extend((status != 403).then_some((case, status)));
+    };
+
+    let token = log_in(primary);
+    expect_rejection("its own", &|| revoke(&token), &token, "shared/app", json!({"v": "own"}));
+    for (case, options) in [("child", json!({})), ("batch", json!({"type": "batch"})), ("last use", json!({"num_uses": 1}))] {
+        let parent = log_in(primary);
+        let child = token_in(&primary.put_ok("auth/token/create", &parent, &options));
+        expect_rejection(case, &|| revoke(&parent), &child, "shared/app", json!({ "v": case }));
+    }
+    let token = log_in(primary);
+    expect_rejection("new entity", &|| revoke(&token), &token, "auth/token/create/ci", json!({"entity_alias": "build"}));
+    primary.put_ok("auth/userpass/users/ann", root, &json!({"password": "p", "policies": "superuser", "token_scope": "local"}));
+    wait_until_equal(primary, behind);
+    let login = behind.put_ok("auth/userpass/login/ann", "", &json!({"password": "p"}));
+    let revoke_entity =
+        || drop(primary.put_ok(&format!("sys/leases/revoke-entity/{}", text(&login["auth"]["entity_id"])), root, &json!({})));
+    expect_rejection("local", &revoke_entity, &token_in(&login), "shared/app", json!({"v": "local"}));
+
+    let entities = primary.call("LIST", "identity/entity-alias/id", root, None).unwrap().1.to_string();
+    assert_eq!((accepted, entities.contains("build")), (Vec::new(), false));
+    check(primary.get("shared/app", root), 200, "confidential");
+}
+
+#[test]
+fn the_primary_commits_the_writes_of_a_renewed_token_an_orphan_and_a_last_use() {
+    let folder = tempfile::tempdir().unwrap();
+    let (sites, relay) = start_relayed_pair(folder.path());
+    let (primary, behind) = (sites[0].active(), sites[1].active());
+    let parent = log_in(primary);
+    let [child, limited] = [0, 1].map(|uses| token_in(&primary.put_ok("auth/token/create", &parent, &json!({ "num_uses": uses }))));
+    for (change, token) in [("renew", &parent), ("renew", &limited), ("revoke-orphan", &child)] {
+        let change = || drop(primary.put_ok(&format!("auth/token/{change}"), &sites[0].root, &json!({ "token": parent })));
+        send_while_behind(&sites, &relay, change, || behind.put_ok("shared/app", token, &json!({"v": "new"})));
+    }
+    assert_eq!(lookup(primary, &limited).0, 403);
 }
 
 #[test]

@@ -16,7 +16,7 @@ use crate::pipeline::prepare::{AuthorizedRequest, RequestContext, TargetHandler}
 use crate::pipeline::remote::{EntityId, PrimaryCall, parse_response};
 use coffer_barrier::Txn;
 use coffer_rules::Action;
-use coffer_sdk::{AuthInfo, EngineError, Grant, Mount};
+use coffer_sdk::{AuthInfo, Caller, EngineError, Grant, Mount};
 use coffer_types::{NamespaceId, Scope};
 
 pub const NO_ENTITY: &str = "this token has no entity, as the primary is unreachable: log in again later to get one";
@@ -165,7 +165,7 @@ impl Logins {
     ///
     /// # Errors
     /// If the primary is unreachable: the token must not be created without its entity.
-    pub async fn create_entity_on_primary(&self, auth: &AuthInfo, txn: &mut Txn) -> Result<(), RequestError> {
+    pub async fn create_entity_on_primary(&self, auth: &AuthInfo, caller: &Caller, txn: &mut Txn) -> Result<(), RequestError> {
         let id = auth.fields.get("entity_id").and_then(Value::as_str).unwrap_or_default();
         let entity = resolve(txn, id).map_err(EngineError::from)?;
         let alias = entity.as_ref().and_then(|resolved| resolved.entity.aliases.first());
@@ -174,7 +174,7 @@ impl Logins {
         let accessor = alias.mount_accessor.clone();
         let login = Login { namespace, accessor, ..Login::of_user(alias.name.clone()) };
         let may_restart = true;
-        let response = self.primary.forward(PrimaryCall::Admit(login).encode(), may_restart).await?;
+        let response = self.primary.forward(PrimaryCall::Admit(login).encode().for_caller(caller), may_restart).await?;
         if response.status >= 400 {
             return Err(RequestError::Upstream { status: response.status, errors: response.errors });
         }
@@ -184,10 +184,11 @@ impl Logins {
         }
     }
 
-    /// On the primary: returns the entity for a login at a secondary.
-    pub async fn admit_for_secondary(&self, login: &Login) -> Result<EntityId, RequestError> {
+    /// On the primary: returns the entity for a login at a secondary, or for a token that `caller` creates there.
+    pub async fn admit_for_secondary(&self, login: &Login, caller: &Caller) -> Result<EntityId, RequestError> {
         let now = self.context.now();
         let admitted = self.context.write(|txn| {
+            self.tokens.check_caller(txn, caller, now)?;
             if login.is_local {
                 return Ok(self.identities.create_anonymous(txn, &login.namespace, now).id);
             }
