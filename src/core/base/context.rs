@@ -17,6 +17,7 @@ use arc_swap::ArcSwapOption;
 use tokio::sync::{RwLock, watch};
 use tokio::time::Instant;
 
+pub use commit::{Cause, Commit};
 pub use recorder::ChangeRecorder;
 pub use rotation_audit::RotationAuditor;
 pub use site_set::{RemoteCommit, SiteSet};

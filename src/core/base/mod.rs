@@ -41,7 +41,9 @@ pub use coffer_barrier::Placement;
 pub use coffer_raft::CommitError;
 pub use coffer_sdk::system::{SystemApi, SystemBackend, SystemEndpoint, SystemHandler};
 pub use combining::{Combining, ProposedView};
-pub use context::{ChangeRecorder, NodeContext, RemoteCommit, RotationAuditor, SealedError, SiteSet, WriteBlockGuard, WriteError};
+pub use context::{
+    Cause, ChangeRecorder, Commit, NodeContext, RemoteCommit, RotationAuditor, SealedError, SiteSet, WriteBlockGuard, WriteError,
+};
 pub use durability::{Durability, DurabilityGate};
 pub use footprint::{Footprint, FootprintState, LogMark, ReadSet};
 pub use hold::{Hold, RESTORE_HOLD_WARNING, ROTATION_HOLD_WARNING};

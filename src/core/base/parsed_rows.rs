@@ -101,6 +101,6 @@ mod tests {
         }
         txn.put_json(RowKey::local("sys/b"), &1_u8);
         node.context.write(write).await.unwrap();
-        assert!(node.context.commit(txn, node.context.now()).await.unwrap().is_none(), "a conflict");
+        assert!(!node.context.commit(txn, node.context.now()).await.unwrap().is_done(), "a conflict");
     }
 }

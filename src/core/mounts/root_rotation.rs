@@ -135,7 +135,7 @@ async fn attempt(context: &NodeContext, mounted: &MountedEngine, entry: (u64, &s
         }
         let now = context.now();
         let progress = advance(backend.engine(), mount, entry, now, &mut storage_of(mounted, &mut txn)).await?;
-        if context.commit_with_lock(txn, now, &mut RowLockGuard::default()).await?.is_some() && progress != Progress::Started {
+        if context.commit_with_lock(txn, now, &mut RowLockGuard::default()).await?.is_done() && progress != Progress::Started {
             return Ok(progress);
         }
     }

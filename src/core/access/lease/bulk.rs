@@ -64,7 +64,7 @@ impl LeaseManager {
         for _ in 0..CONFLICT_RETRIES_MAX {
             let mut txn = self.begin()?;
             self.revoke(&mut txn, &lease.id).await?;
-            if self.ctx.commit_with_lock(txn, self.ctx.now(), &mut row_lock).await?.is_some() {
+            if self.ctx.commit_with_lock(txn, self.ctx.now(), &mut row_lock).await?.is_done() {
                 return Ok(());
             }
         }

@@ -227,7 +227,7 @@ impl LeaseManager {
             }
             self.mounts.record_rotation(&stored.mount_id, &stored.intent, None, &mut txn)?;
             Self::end_intent(&mut txn, id, &stored);
-            if self.ctx.commit_with_lock(txn, now, &mut row_lock).await.map_err(EngineError::from)?.is_some() {
+            if self.ctx.commit_with_lock(txn, now, &mut row_lock).await.map_err(EngineError::from)?.is_done() {
                 return Ok(data);
             }
         }

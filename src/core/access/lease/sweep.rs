@@ -255,7 +255,7 @@ impl LeaseManager {
             return self.settle(txn, now).await;
         }
         self.record_revocation(&mut txn, &lease)?;
-        if self.ctx.commit(txn, now).await?.is_none() {
+        if !self.ctx.commit(txn, now).await?.is_done() {
             return Ok(());
         }
         let mut txn = self.begin()?;

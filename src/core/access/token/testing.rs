@@ -214,7 +214,7 @@ impl TokenFixture {
             let call =
                 Call { request: &request, operation, path: below, route, captures, caller: &caller, permissions, mount: &mount, now };
             let reply = area.handle(&call, &mut txn).await?;
-            if self.node.context.commit(txn, now).await.unwrap().is_some() {
+            if self.node.context.commit(txn, now).await.unwrap().is_done() {
                 return Ok(reply);
             }
         }

@@ -23,6 +23,39 @@ use coffer_types::{KeyPrefix, RowKey, Scope, Term, Timestamp};
 
 const CLOSED: &str = "this cluster is becoming a secondary and would lose new writes: try again later";
 
+/// The result of a commit that has not failed.
+#[derive(Clone, Copy, Debug)]
+pub enum Commit {
+    /// The writes are applied, up to these positions.
+    Done(WalPositions),
+    /// Nothing that the caller depends on was written. It may run again, in a new transaction.
+    Retry(Cause),
+}
+
+/// The reason why a transaction must run again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// A row that it has read has changed, here or on the primary.
+    RowChanged,
+    /// It has waited for the lock of a row, whose holder may have changed that row.
+    RowLocked,
+    /// A group of other writers has proposed one of its rows.
+    RowProposed,
+    /// It has read the proposed rows of a group, and can't join that group.
+    CannotJoinGroup,
+    /// Its group was not committed.
+    GroupAborted,
+    /// This cluster has been promoted, or its demotion was cancelled.
+    RoleChanged,
+}
+
+impl Commit {
+    /// Reports whether the writes are applied.
+    pub fn is_done(self) -> bool {
+        matches!(self, Self::Done(_))
+    }
+}
+
 /// Returns `view`, recording its reads in the footprint of the running request.
 fn observed(view: Arc<dyn ReadView>) -> Arc<dyn ReadView> {
     match Footprint::current() {
@@ -59,11 +92,9 @@ impl NodeContext {
 
     /// Commits what `txn` wrote as one entry; proposes nothing if it wrote nothing. For callers that don't retry at once.
     ///
-    /// Returns `Ok(None)` on a conflict: data that the caller read has changed.
-    ///
     /// # Errors
     /// See [`WriteError`]; mind an unknown outcome.
-    pub async fn commit(&self, txn: Txn, now: Timestamp) -> Result<Option<WalPositions>, WriteError> {
+    pub async fn commit(&self, txn: Txn, now: Timestamp) -> Result<Commit, WriteError> {
         self.commit_with_lock(txn, now, &mut RowLockGuard::default()).await
     }
 
@@ -72,12 +103,7 @@ impl NodeContext {
     ///
     /// # Errors
     /// As [`Self::commit`].
-    pub async fn commit_with_lock(
-        &self,
-        txn: Txn,
-        now: Timestamp,
-        row_lock: &mut RowLockGuard,
-    ) -> Result<Option<WalPositions>, WriteError> {
+    pub async fn commit_with_lock(&self, txn: Txn, now: Timestamp, row_lock: &mut RowLockGuard) -> Result<Commit, WriteError> {
         self.commit_in(None, &Combining::Never, txn, now, row_lock).await
     }
 
@@ -92,7 +118,7 @@ impl NodeContext {
         txn: Txn,
         now: Timestamp,
         row_lock: &mut RowLockGuard,
-    ) -> impl Future<Output = Result<Option<WalPositions>, WriteError>> {
+    ) -> impl Future<Output = Result<Commit, WriteError>> {
         if portable::writes_portable_rows(&txn) || txn.allows_portable() && self.is_forwarded(&txn) {
             // Boxed: the future would make every request larger.
             return Either::Left(Box::pin(self.commit_portable(term, combining, txn, now, row_lock)));
@@ -108,11 +134,11 @@ impl NodeContext {
         mut txn: Txn,
         now: Timestamp,
         row_lock: &mut RowLockGuard,
-    ) -> Result<Option<WalPositions>, WriteError> {
+    ) -> Result<Commit, WriteError> {
         let must_join = matches!(combining, Combining::MustJoin(_));
         let write_ahead = self.record_changes(&mut txn)?;
         if txn.is_read_only() {
-            return Ok((!must_join).then(|| self.store.positions()));
+            return Ok(if must_join { Commit::Retry(Cause::CannotJoinGroup) } else { Commit::Done(self.store.positions()) });
         }
         let tracked = TrackedWrite::of(&txn);
         if let Some(write) = &tracked
@@ -126,17 +152,22 @@ impl NodeContext {
         let rows = self.row_locks.rows_to_lock(txn.written_rows());
         let lock_wait = WaitTimer::start(WaitCause::Queue);
         if !self.row_locks.acquire(rows, row_lock).await {
-            return Ok(None);
+            return Ok(Commit::Retry(Cause::RowLocked));
         }
         drop(lock_wait);
         let _wait = WaitTimer::start(WaitCause::Disk);
-        if !write_ahead.is_empty() && (must_join || !self.commit_all(term, write_ahead, now, row_lock).await?) {
-            return Ok(None);
+        if must_join && !write_ahead.is_empty() {
+            return Ok(Commit::Retry(Cause::CannotJoinGroup));
+        }
+        for earlier in write_ahead {
+            if let retry @ Commit::Retry(_) = self.propose_alone(term, earlier, now, row_lock).await? {
+                return Ok(retry);
+            }
         }
         let batch = txn.into_batch(now);
         if let Some(group) = self.combiner.blocking_group(batch.ops.iter().map(Op::key).chain(row_lock.keys()), combining) {
             group.flush().await;
-            return Ok(None);
+            return Ok(Commit::Retry(Cause::RowProposed));
         }
         let may_open = matches!(combining, Combining::MayOpen) && Combiner::is_worthwhile(&batch, row_lock);
         if must_join || may_open && self.is_combinable(batch.ops.iter().map(Op::key)) {
@@ -157,39 +188,33 @@ impl NodeContext {
         match holding_slot(self.raft.propose_in(term, &command)).await? {
             ApplyOutcome::Committed(positions) => {
                 tracked.iter().for_each(|write| write.committed(&positions, &*self.store.reader()));
-                Ok(Some(positions))
+                Ok(Commit::Done(positions))
             }
             ApplyOutcome::Conflict(key) => {
                 // Perhaps a row that is only read here: with its lock, the next run cannot lose to the same writers.
                 self.row_locks.acquire(vec![key], row_lock).await;
-                Ok(None)
+                Ok(Commit::Retry(Cause::RowChanged))
             }
             ApplyOutcome::Refused(refusal @ RejectReason::Fenced(_)) => {
                 // The demotion writes rows too: release the locks first, to avoid a deadlock.
                 *row_lock = RowLockGuard::default();
                 // Boxed: the future would make every request larger.
-                if Box::pin(self.wait_for_demotion(&command)).await { Ok(None) } else { Err(WriteError::Refused(refusal)) }
+                let is_cancelled = Box::pin(self.wait_for_demotion(&command)).await;
+                if is_cancelled { Ok(Commit::Retry(Cause::RoleChanged)) } else { Err(WriteError::Refused(refusal)) }
             }
             ApplyOutcome::Refused(refusal) => Err(WriteError::Refused(refusal)),
         }
     }
 
-    /// Commits `txns` in order. Returns false after a conflict.
-    fn commit_all<'a>(
+    /// Boxed, because [`Self::propose`] calls it.
+    fn propose_alone<'a>(
         &'a self,
         term: Option<Term>,
-        txns: Vec<Txn>,
+        txn: Txn,
         now: Timestamp,
         row_lock: &'a mut RowLockGuard,
-    ) -> BoxFuture<'a, Result<bool, WriteError>> {
-        Box::pin(async move {
-            for txn in txns {
-                if self.propose(term, &Combining::Never, txn, now, row_lock).await?.is_none() {
-                    return Ok(false);
-                }
-            }
-            Ok(true)
-        })
+    ) -> BoxFuture<'a, Result<Commit, WriteError>> {
+        Box::pin(async move { self.propose(term, &Combining::Never, txn, now, row_lock).await })
     }
 
     fn are_writes_held(&self) -> bool {
@@ -209,9 +234,11 @@ impl NodeContext {
         tracked: Option<TrackedWrite>,
         row_lock: &mut RowLockGuard,
         propose: impl FnOnce(Option<Term>, Batch) -> F,
-    ) -> Result<Option<WalPositions>, WriteError> {
+    ) -> Result<Commit, WriteError> {
         let outcome = match combining {
-            Combining::MustJoin(_) if !self.is_combinable(batch.ops.iter().map(Op::key)) => GroupOutcome::Aborted,
+            Combining::MustJoin(_) if !self.is_combinable(batch.ops.iter().map(Op::key)) => {
+                return Ok(Commit::Retry(Cause::CannotJoinGroup));
+            }
             Combining::MustJoin(view) => self.combiner.join(view, &*self.store, term, batch, row_lock).await,
             _ => self.combiner.lead(&*self.store, term, batch, row_lock, propose).await,
         };
@@ -223,9 +250,9 @@ impl NodeContext {
                 if let Some(footprint) = Footprint::current() {
                     footprint.observe(view);
                 }
-                Ok(Some(positions))
+                Ok(Commit::Done(positions))
             }
-            GroupOutcome::Aborted => Ok(None),
+            GroupOutcome::Aborted => Ok(Commit::Retry(Cause::GroupAborted)),
             GroupOutcome::Unknown => Err(CommitError::Unknown.into()),
         }
     }
@@ -262,7 +289,7 @@ impl NodeContext {
         for _ in 0..CONFLICT_RETRIES_MAX {
             let mut txn = self.begin()?;
             let done = change(&mut txn)?;
-            if self.commit_with_lock(txn, self.now(), &mut row_lock).await?.is_some() {
+            if self.commit_with_lock(txn, self.now(), &mut row_lock).await?.is_done() {
                 return Ok(done);
             }
         }

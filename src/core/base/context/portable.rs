@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::RwLockWriteGuard;
 use tokio::time::timeout;
 
-use super::{NodeContext, RemoteCommit, SiteSet, WriteError};
+use super::{Cause, Commit, NodeContext, RemoteCommit, SiteSet, WriteError};
 use crate::base::combining::GroupOutcome;
 use crate::base::row_locks::RowLockGuard;
 use crate::base::{Combining, CommitError, Footprint, Placement, WaitCause, WaitTimer, keys, portable};
@@ -69,7 +69,7 @@ impl NodeContext {
         mut txn: Txn,
         now: Timestamp,
         row_lock: &mut RowLockGuard,
-    ) -> Result<Option<WalPositions>, WriteError> {
+    ) -> Result<Commit, WriteError> {
         if self.is_forwarded(&txn) {
             let _wait = WaitTimer::start(WaitCause::OtherSites);
             return self.commit_forwarded(term, combining, txn, now, row_lock).await;
@@ -78,13 +78,13 @@ impl NodeContext {
         txn.mark_critical();
         let permit = timeout(FAILOVER_WAIT_MAX, self.portable_writes.read()).await;
         let permit = permit.map_err(|_| EngineError::Unavailable(RESTORING.to_owned()))?;
-        let positions = self.propose(term, combining, txn, now, row_lock).await?;
+        let commit = self.propose(term, combining, txn, now, row_lock).await?;
         drop(permit);
-        if needs_confirmation && positions.is_some() {
+        if needs_confirmation && commit.is_done() {
             let _wait = WaitTimer::start(WaitCause::OtherSites);
             self.sites()?.confirm().await?;
         }
-        Ok(positions)
+        Ok(commit)
     }
 
     /// Writers of one row share a commit on the primary, as they share a log entry there.
@@ -95,14 +95,14 @@ impl NodeContext {
         txn: Txn,
         now: Timestamp,
         row_lock: &mut RowLockGuard,
-    ) -> Result<Option<WalPositions>, WriteError> {
+    ) -> Result<Commit, WriteError> {
         if !self.row_locks.acquire(self.row_locks.rows_to_lock(txn.written_rows()), row_lock).await {
-            return Ok(None);
+            return Ok(Commit::Retry(Cause::RowLocked));
         }
         let written = || txn.written_rows().map(|(key, _)| key);
         if let Some(group) = self.combiner.blocking_group(written().chain(row_lock.keys()), combining) {
             group.flush().await;
-            return Ok(None);
+            return Ok(Commit::Retry(Cause::RowProposed));
         }
         // A group has one message, with the set's level and without a local part.
         let is_raised = Footprint::current().is_some_and(|footprint| footprint.state().is_raised);
@@ -110,7 +110,7 @@ impl NodeContext {
         let may_combine = is_plain && self.is_combinable(written());
         match combining {
             // The transaction has read proposed rows, which may never be committed.
-            Combining::MustJoin(_) if !may_combine => return Ok(None),
+            Combining::MustJoin(_) if !may_combine => return Ok(Commit::Retry(Cause::CannotJoinGroup)),
             Combining::MustJoin(_) => {}
             Combining::MayOpen if may_combine && row_lock.has_waiters() => {}
             Combining::MayOpen | Combining::Never => return self.commit_through_primary(term, txn, now, row_lock).await,
@@ -165,10 +165,10 @@ impl NodeContext {
         mut txn: Txn,
         now: Timestamp,
         row_lock: &mut RowLockGuard,
-    ) -> Result<Option<WalPositions>, WriteError> {
+    ) -> Result<Commit, WriteError> {
         self.prove_term(term).await?;
         if !txn.is_current_in(&*self.store.reader())? {
-            return Ok(None);
+            return Ok(Commit::Retry(Cause::RowChanged));
         }
         let part = txn.take_shared();
         // New rows that no client has learned of only expire. A request that has spent a use must not run again.
@@ -178,14 +178,15 @@ impl NodeContext {
         }
         let position = match self.sites()?.commit_on_primary(part, &**txn.reader(), txn.needs_confirmation()).await? {
             RemoteCommit::Done(position) => position,
-            RemoteCommit::Conflict | RemoteCommit::Promoted => return Ok(None),
+            RemoteCommit::Conflict => return Ok(Commit::Retry(Cause::RowChanged)),
+            RemoteCommit::Promoted => return Ok(Commit::Retry(Cause::RoleChanged)),
         };
         // The sweep of a local token that was revoked concurrently may have missed its new lease.
         if may_retry && !txn.is_current_in(&*self.store.reader())? {
-            return Ok(None);
+            return Ok(Commit::Retry(Cause::RowChanged));
         }
         match self.propose(term, &Combining::Never, txn, now, row_lock).await {
-            Ok(Some(positions)) => Ok(Some(WalPositions { performance: position, ..positions })),
+            Ok(Commit::Done(positions)) => Ok(Commit::Done(WalPositions { performance: position, ..positions })),
             failed if may_retry => failed,
             _ => Err(CommitError::Unknown.into()),
         }

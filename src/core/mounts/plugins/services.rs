@@ -10,7 +10,7 @@ use super::catalog;
 use crate::access::identity::resolve;
 use crate::base::cluster_identity::ClusterIdentity;
 use crate::base::row_locks::RowLockGuard;
-use crate::base::{Combining, NodeContext, WriteError, keys};
+use crate::base::{Combining, Commit, NodeContext, WriteError, keys};
 use crate::mounts::{CachedTable, MountEntry};
 use coffer_barrier::{Storage, Txn};
 use coffer_plugin::wire::pb;
@@ -103,11 +103,11 @@ impl CoreServices {
                 None => self.storage(&mut txn, scope)?.delete(key),
             }
             match self.context.commit_in(Some(term), &Combining::Never, txn, self.context.now(), &mut row_lock).await {
-                Ok(Some(_)) => {
+                Ok(Commit::Done(_)) => {
                     self.write_count(scope).fetch_add(1, Ordering::Release);
                     return Ok(());
                 }
-                Ok(None) => {}
+                Ok(Commit::Retry(_)) => {}
                 Err(WriteError::Refused(_)) if is_read_only() => {}
                 Err(error) => return Err(error.into()),
             }

@@ -3,7 +3,7 @@
 use super::Stages;
 use super::retries::{Attempt, Failure};
 use crate::base::row_locks::RowLockGuard;
-use crate::base::{CommitError, RequestError, Response, WriteError, author_of, portable};
+use crate::base::{Commit, CommitError, RequestError, Response, WriteError, author_of, portable};
 use crate::pipeline::prepare::AuthorizedRequest;
 use coffer_barrier::{PORTABLE_ROWS, Txn};
 use coffer_chaos::failpoint;
@@ -38,12 +38,18 @@ impl Stages {
         failpoint!("revoke-write.before", if request.target.route.failpoint == Some(CommitFailpoint::RevokeWrite));
         let may_issue_again = may_issue_again(request, response, &txn);
         let leadership = request.leadership;
-        let positions = match self.context.commit_in(leadership.term(), &leadership.combining, txn, request.ctx.now, row_lock).await {
+        let commit = match self.context.commit_in(leadership.term(), &leadership.combining, txn, request.ctx.now, row_lock).await {
             Err(error) if may_issue_again && is_of_other_sites(&error) => return Ok(Attempt::Failed(Failure::RemoteCommit(error.into()))),
             Err(WriteError::Refused(reason)) => return self.retry_if_role_changed(reason).map(|()| Attempt::CONFLICT),
             committed => committed?,
         };
-        let Some(positions) = positions else { return Ok(Attempt::CONFLICT) };
+        let positions = match commit {
+            Commit::Done(positions) => positions,
+            Commit::Retry(cause) => {
+                tracing::trace!(?cause, "request was not committed, retrying");
+                return Ok(Attempt::CONFLICT);
+            }
+        };
         if writes {
             request.leadership.committed();
         }

@@ -72,7 +72,7 @@ impl Replication {
             // Standbys would refuse requests until the next refresh.
             txn.put_json(keys::fresh_at(), &call.now.0);
         }
-        if self.ctx.commit(txn, call.now).await?.is_none() {
+        if !self.ctx.commit(txn, call.now).await?.is_done() {
             return Err(EngineError::Unavailable("the settings changed concurrently, try again".to_owned()));
         }
         tracing::info!(durability = %config.durability, auto_failover = config.failover.group.is_some(), "replication settings changed");

@@ -7,7 +7,7 @@ use futures::future::{join_all, try_join_all};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::base::keys;
+use crate::base::{Commit, keys};
 use crate::set::Replication;
 use crate::set::record::{Member, members};
 use crate::set::site::cannot;
@@ -61,8 +61,9 @@ impl Replication {
         sleep(delay).await;
         let mut txn = self.site.begin()?;
         txn.delete(RowKey::shared([keys::REPLICATION, "marker"].concat()));
-        let committed = self.ctx.commit(txn, self.ctx.now()).await?;
-        let positions = committed.ok_or_else(|| EngineError::Unavailable("the replication role is changing, try again".to_owned()))?;
+        let Commit::Done(positions) = self.ctx.commit(txn, self.ctx.now()).await? else {
+            return Err(EngineError::Unavailable("the replication role is changing, try again".to_owned()));
+        };
         let mut lags = Vec::new();
         for (replication, id) in sites {
             lags.push(replication.time_acknowledgement(id, positions));

@@ -75,7 +75,7 @@ impl Controller {
         tracing::warn!(%generation, primary = site.api_addr, "following the current primary of the replication set");
         let primary = KnownPrimary { identity: credentials.for_site(site), secondary_id: credentials.id, cluster_addrs };
         self.store_primary(&mut txn, record, &primary)?;
-        if self.ctx.commit(txn, self.ctx.now()).await?.is_some() {
+        if self.ctx.commit(txn, self.ctx.now()).await?.is_done() {
             // A rejection means that the cluster has accepted this generation before.
             let _ = self.try_change_role(&RoleEvent::PromotedElsewhere(generation), |_| Ok(())).await?;
             self.site.reconnect();
