@@ -22,6 +22,7 @@ fn row(mount: &str, route: &Route) -> String {
         ("reads_mount_table", route.reads_mount_table),
         ("hides_token", route.hides_token),
         ("streams", route.is_stream),
+        ("undoes", route.is_undo),
         ("spans_mounts", route.spans_mounts),
         ("rejects_unknown_fields", route.rejects_unknown_fields),
         ("present_only", route.is_present_only),

@@ -168,6 +168,9 @@ pub struct Job {
     pub failures: u32,
     /// Error of the last attempt.
     pub error: String,
+    /// Whether an undo has stopped while it planned, before its first write.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub changed_nothing: bool,
     /// Progress at the end of the last attempt.
     pub progress: Progress,
     /// Time of the first submission.

@@ -121,6 +121,7 @@ impl JobStore {
             submissions: existing.as_ref().map_or(1, |job| job.submissions + 1),
             failures: 0,
             error: String::new(),
+            changed_nothing: false,
             progress: Progress::default(),
             started_ms: active.map_or(now_ms, |job| job.started_ms),
             updated_ms: now_ms,

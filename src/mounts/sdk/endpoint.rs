@@ -121,6 +121,12 @@ impl<H, X: Copy> EndpointOf<H, X> {
         self.route.spans_mounts = true;
         self
     }
+    /// Sets [`Route::is_undo`].
+    #[must_use]
+    pub const fn undoes(mut self) -> Self {
+        self.route.is_undo = true;
+        self
+    }
     /// Sets the operation id for generated clients, where Vault's id does not follow from the pattern. Only for endpoints with one
     /// operation.
     #[must_use]

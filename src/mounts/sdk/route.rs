@@ -125,6 +125,8 @@ pub struct Route {
     pub is_stream: bool,
     /// Whether the response names objects of any mount, so that a site with a paths filter must not receive it.
     pub spans_mounts: bool,
+    /// Whether the endpoint undoes changes of the history. A request with `job` starts a job in the caller's cluster.
+    pub is_undo: bool,
     /// Operation id in the API description, which generated clients use; derived from pattern and operation if empty.
     pub id: &'static str,
     /// Whether the endpoint has an existence check: policies then tell `create` from `update`.
@@ -167,6 +169,7 @@ impl Route {
             falls_back_to_confirmed: false,
             is_stream: false,
             spans_mounts: false,
+            is_undo: false,
             id: "",
             has_existence_check: false,
             last_resort: false,

@@ -73,6 +73,7 @@ static ENDPOINTS: &[Endpoint] = &[
         .fields(LIST)
         .rejects_unknown_fields(),
     Endpoint::new("history/undo", &[Update], "Undoes one page of the selected changes, or starts a job for all.", SyncHandler(undo))
+        .undoes()
         .spans_mounts()
         .fields(UNDO)
         .rejects_unknown_fields(),
@@ -82,6 +83,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Undoes one page of the selected changes in local mounts and in this cluster's settings.",
         SyncHandler(undo),
     )
+    .undoes()
     .spans_mounts()
     .fields(UNDO)
     .rejects_unknown_fields()

@@ -68,6 +68,7 @@ pub(super) fn read(api: &HistoryApi, call: &Call<'_>, txn: &mut Txn) -> Result<R
         "done": job.progress.done,
         "total": job.progress.total,
         "error": job.error,
+        "changed_nothing": job.changed_nothing,
         "page": txn.get_json::<Value>(&keys::job_result(id, number))?,
     })))
 }

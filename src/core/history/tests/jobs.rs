@@ -24,6 +24,7 @@ async fn store_job(test: &Fixture, path: &str, state: JobState) -> String {
         submissions: 1,
         failures,
         error: String::new(),
+        changed_nothing: false,
         progress: Progress::default(),
         started_ms: now.0,
         updated_ms: now.0,

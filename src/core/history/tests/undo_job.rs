@@ -115,6 +115,7 @@ async fn a_plan_that_fails_changes_nothing_and_leaves_no_failed_job() {
     let job = until_stopped(&test, &id).await;
     assert_eq!(job.state, JobState::Cancelled);
     assert_has(&job.error, "Nothing was changed: -include-credentials names v1/typo");
+    assert_eq!(test.data(Read, &format!("sys/history/undo/{id}"), json!({})).await["changed_nothing"], true);
     assert_eq!(test.get("v1/0").await, Value::Null);
     assert_has(&test.call(Update, &format!("sys/jobs/{id}/retry"), json!({})).await.unwrap_err().to_string(), "run the command undo again");
     let with_cursor = test.call(Update, "sys/history/undo", json!({"from": from, "job": true, "after": "x"})).await;

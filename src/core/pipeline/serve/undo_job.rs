@@ -88,7 +88,7 @@ impl Pipeline {
     async fn abandon(&self, id: &str, reason: String) -> Result<(), EngineError> {
         let cancelled = self.context.write(|txn| {
             if let Some(job) = self.jobs.get(txn, id)? {
-                self.jobs.cancel(txn, Job { error: format!("{UNCHANGED}{reason}"), ..job });
+                self.jobs.cancel(txn, Job { error: format!("{UNCHANGED}{reason}"), changed_nothing: true, ..job });
             }
             Ok(())
         });

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
-use super::undo_job::is_undo;
 use crate::api::{Event, EventsApi};
 use crate::base::{NodeContext, Response};
 use crate::mounts::{MountBackend, MountTable, MountedEngine};
@@ -73,7 +72,7 @@ impl EventPublisher {
         if request.operation == Delete {
             self.events.publish(|| erased_data_event(&request.target.mounted, request.target.path));
         }
-        if self.events.has_clients() && response.written.is_some() && is_undo(request) {
+        if self.events.has_clients() && response.written.is_some() && request.target.route.is_undo {
             let objects = response.data.as_ref().and_then(|data| data.get("objects")?.as_array());
             for object in objects.into_iter().flatten() {
                 self.events.publish(|| self.undo_event(request, object));

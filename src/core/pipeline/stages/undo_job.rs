@@ -1,17 +1,12 @@
 //! The request that starts an undo as a job. It runs in the caller's cluster, so that the job outlives a primary.
 
 use crate::history::UndoJob;
-use crate::pipeline::prepare::{AuthorizedRequest, TargetHandler};
+use crate::pipeline::prepare::AuthorizedRequest;
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
 
-pub(super) fn is_undo(request: &AuthorizedRequest<'_>) -> bool {
-    matches!(request.target.handler, TargetHandler::System(_))
-        && matches!(request.target.route.pattern, "history/undo" | "history/local/undo")
-}
-
 pub(super) fn starts_undo_job(request: &AuthorizedRequest<'_>) -> bool {
-    is_undo(request) && matches!(request.ctx.request.data.flag("job"), Ok(Some(true)))
+    request.target.route.is_undo && matches!(request.ctx.request.data.flag("job"), Ok(Some(true)))
 }
 
 /// Admits the job that the handler of `request` has written to `txn`, and stores the request's approval with it.

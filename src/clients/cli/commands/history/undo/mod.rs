@@ -12,10 +12,10 @@ use crate::command::{Command, OutputKind};
 use crate::failure::{Failure, Outcome};
 use crate::fields::{items, number, text, texts};
 use crate::invocation::Invocation;
+use pages::JobEnd;
 
 /// Most paths in the last line.
 const NAMED_MAX: usize = 10;
-const NO_CONFIGURATIONS: &str = "The server runs release 0.2.0, which has no history of configurations, accounts and second factors.";
 
 pub const COMMANDS: &[Command] = &[Command {
     name: "undo",
@@ -63,8 +63,6 @@ impl Report {
         self.unchanged += number(page, "unchanged");
         self.hidden += number(page, "hidden");
         self.gaps.extend(texts(page, "gaps").map(str::to_owned));
-        // Later releases return this field.
-        self.gaps.extend(page["dry_run"].is_null().then(|| NO_CONFIGURATIONS.to_owned()));
         objects.into_iter().map(line).collect()
     }
 
@@ -72,11 +70,9 @@ impl Report {
         self.objects.iter().filter(|object| object["action"] == action).count()
     }
 
-    /// Returns the paths of which a selected change stays. Release 0.2.0 reports only actions.
+    /// Returns the paths of which a selected change stays.
     fn remaining_paths(&self) -> Vec<&str> {
-        let is_complete =
-            |object: &Value| object["complete"].as_bool().unwrap_or_else(|| !matches!(text(object, "action"), "kept" | "failed"));
-        self.objects.iter().filter(|object| !is_complete(object)).map(path_of).collect()
+        self.objects.iter().filter(|object| object["complete"] != true).map(path_of).collect()
     }
 
     fn summary(&self) -> String {
@@ -107,11 +103,10 @@ fn request_fields(run: &Invocation) -> Result<Map<String, Value>, Failure> {
     fields.extend(coffer_types::object(json!({
         "dry_run": run.is("dry-run"),
         "force": run.is("force"),
+        "include_undos": run.is("include-undos"),
         "include_credentials": run.parsed.list("include-credentials"),
         "mount_paths": mount_paths,
     })));
-    // Release 0.2.0 rejects this field.
-    fields.extend(run.is("include-undos").then(|| ("include_undos".to_owned(), true.into())));
     Ok(fields)
 }
 
@@ -124,7 +119,10 @@ fn undo(run: &mut Invocation) -> Outcome {
         if let Some(other) = COMMANDS[0].flags.iter().find(|flag| flag.name != "job" && run.parsed.has(flag.name)) {
             return Err(Failure::local(format!("-job cannot be combined with -{}: the job has its own options", other.name)));
         }
-        pages::follow_job(&client, id, &mut visit)?
+        match pages::follow_job(&client, id, &mut visit)? {
+            JobEnd::Complete { is_dry_run } => is_dry_run,
+            JobEnd::ChangedNothing(failure) => return Err(failure),
+        }
     } else {
         pages::undo(&client, request_fields(run)?, run.is("local"), &mut visit)?;
         run.is("dry-run")

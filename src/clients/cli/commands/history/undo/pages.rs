@@ -1,4 +1,4 @@
-//! Gets the pages of an undo from its job. Sends them itself if the server refuses the job, as release 0.2.0 does.
+//! Gets the pages of an undo from its job. Sends them itself if the server refuses the job, as for a token with limited uses.
 
 use std::time::Duration;
 
@@ -17,14 +17,23 @@ use coffer_types::undo::{LOCAL_PATH, SHARED_PATH, UNCHANGED, UndoPager};
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(10);
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
 
+/// The end of a job that was not interrupted.
+pub(super) enum JobEnd {
+    Complete {
+        is_dry_run: bool,
+    },
+    /// Its plan has failed.
+    ChangedNothing(Failure),
+}
+
 /// Calls `visit` for each page of the result.
 pub(super) fn undo(client: &Client, fields: Map<String, Value>, is_local: bool, visit: &mut dyn FnMut(&Value)) -> Result<(), Failure> {
     let mut body = fields.clone();
     body.insert("job".to_owned(), true.into());
     match client.data(ApiCall::put(if is_local { LOCAL_PATH } else { SHARED_PATH }, body.into())) {
         Ok(started) => match follow_job(client, text(&started, "job_id"), visit) {
-            Ok(_) => Ok(()),
-            Err(failure) if failure.text.starts_with(UNCHANGED) => Err(failure),
+            Ok(JobEnd::Complete { .. }) => Ok(()),
+            Ok(JobEnd::ChangedNothing(failure)) => Err(failure),
             Err(failure) => Err(failure.during(&describe_interruption(text(&started, "from"), text(&started, "to")))),
         },
         // If the cause is not the job, the first page has the same error.
@@ -33,17 +42,18 @@ pub(super) fn undo(client: &Client, fields: Map<String, Value>, is_local: bool, 
     }
 }
 
-/// Waits for the job `id`, and calls `visit` for each page of its result. Returns whether it is a dry run.
-pub(super) fn follow_job(client: &Client, id: &str, visit: &mut dyn FnMut(&Value)) -> Result<bool, Failure> {
+/// Waits for the job `id`, and calls `visit` for each page of its result.
+pub(super) fn follow_job(client: &Client, id: &str, visit: &mut dyn FnMut(&Value)) -> Result<JobEnd, Failure> {
     let mut is_dry_run = false;
     let mut number = 0_u64;
     loop {
         let job = wait_for_page(client, id, number)?;
         if job["page"].is_null() {
             return match (text(&job, "state"), text(&job, "error")) {
-                ("succeeded", _) => Ok(is_dry_run),
-                ("cancelled", reason) if reason.starts_with(UNCHANGED) => Err(Failure::remote(reason)),
-                ("cancelled", _) => Err(Failure::remote(format!("job {id} was cancelled"))),
+                ("succeeded", _) => Ok(JobEnd::Complete { is_dry_run }),
+                (_, error) if job["changed_nothing"] == true => Ok(JobEnd::ChangedNothing(Failure::remote(error))),
+                ("cancelled", "") => Err(Failure::remote(format!("job {id} was cancelled"))),
+                ("cancelled", error) => Err(Failure::remote(format!("job {id} was cancelled: {error}"))),
                 (_, error) => Err(Failure::remote(format!("job {id} has failed: {error}"))),
             };
         }
