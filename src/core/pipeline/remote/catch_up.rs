@@ -98,15 +98,14 @@ impl Freshness {
     pub async fn was_login_behind(
         &self,
         request: &AuthorizedRequest<'_>,
-        mut txn: Txn,
+        txn: &mut Txn,
         error: &RequestError,
     ) -> Result<bool, RequestError> {
         let is_rejection =
             matches!(error, RequestError::Engine(EngineError::BadLogin { .. } | EngineError::Invalid(_) | EngineError::Denied));
         let may_be_behind = is_rejection
-            && request.target.is_login()
             && txn.reader().role().is_secondary()
-            && self.context.placement(&txn, &request.target.mounted.mount) != Placement::Local;
+            && self.context.placement(txn, &request.target.mounted.mount) != Placement::Local;
         if !may_be_behind {
             return Ok(false);
         }

@@ -1,7 +1,5 @@
 //! The stages after a handler: login → lease → wrap → commit.
 
-use futures::future::try_join;
-
 use super::Stages;
 use super::external_task::PendingTask;
 use super::mount_metrics::NewToken;
@@ -56,23 +54,6 @@ impl Stages {
         }
         new_token.into_iter().for_each(NewToken::record);
         Ok(Attempt::Done(Completed { response, task }))
-    }
-
-    /// As [`Self::complete`], for the revocation of a portable token. Its response names the sites that don't receive it.
-    pub(super) async fn complete_revocation(
-        &self,
-        request: &AuthorizedRequest<'_>,
-        reply: Reply,
-        completion: &Completion<'_>,
-        txn: Txn,
-        row_lock: &mut RowLockGuard,
-    ) -> Result<Attempt<Completed>, RequestError> {
-        let absent_sites = async { Ok(self.freshness.sites.warn_of_absent_sites().await) };
-        let (mut attempt, warning) = try_join(self.complete(request, reply, completion, txn, row_lock), absent_sites).await?;
-        if let Attempt::Done(Completed { response, .. }) = &mut attempt {
-            response.warnings.extend(warning);
-        }
-        Ok(attempt)
     }
 
     /// Completes a request whose handler has committed its own writes, and must not run again. Only the completion is retried.

@@ -2,8 +2,8 @@
 //!
 //! | Stage | File | Task |
 //! | --- | --- | --- |
-//! | lockout | `login/lockout.rs` | rejects logins of locked users |
-//! | handle | `handle.rs` | runs the handler of the endpoint |
+//! | handle | `handle.rs` | runs the handler of the endpoint; for a login, within its lockout (`login/handle.rs`) |
+//! | next step | `next_step.rs` | decides whether the request is committed here |
 //! | login | `login/mod.rs` | creates the token of a login |
 //! | lease | `lease.rs` | builds the response, with its lease |
 //! | wrap | `wrap.rs` | replaces the response by a wrapping token |
@@ -26,6 +26,7 @@ mod lease;
 mod lease_quota;
 mod login;
 mod mount_metrics;
+mod next_step;
 mod on_primary;
 mod past;
 mod plugin;
@@ -34,7 +35,10 @@ mod token_use;
 mod undo_job;
 mod wrap;
 
+use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
+
+use futures::future::try_join;
 
 pub use control_group::CONTROL_GROUP_REQUESTS;
 pub use events::EventPublisher;
@@ -45,22 +49,21 @@ pub use past::{check_endpoint, check_read_time};
 pub use retries::{Attempt, AttemptOptions, Failure, Next, Retries};
 pub use token_use::consumes_token_use;
 
-use super::prepare::{AuthorizedRequest, RequestOrigin};
+use super::prepare::AuthorizedRequest;
 use super::remote::{Freshness, PrimaryForwarder};
 use crate::access::lease::LeaseManager;
 use crate::access::quota::QuotaManager;
 use crate::access::token::TokenStore;
 use crate::access::wrapping::ResponseWrapper;
 use crate::base::row_locks::RowLockGuard;
-use crate::base::{Footprint, NodeContext, RequestError, Response, portable, prove_sync};
+use crate::base::{Footprint, NodeContext, RequestError, Response, prove_sync};
 use crate::history::History;
 use crate::mounts::MountTable;
 use crate::set::SyncGate;
 use coffer_barrier::Txn;
-use coffer_sdk::{EngineError, Revocation, VersionChange, WriteScope};
-use coffer_state_machine::{ReplicationRole, SyncState};
-use coffer_types::Scope;
+use coffer_sdk::{EngineError, Reply, VersionChange};
 use complete::{Completed, Completion};
+use next_step::Step;
 use wrap::WrapRequest;
 
 /// The stages, with the services that they use.
@@ -97,46 +100,37 @@ impl Stages {
         }
         self.consume_use(request, &mut txn)?;
         let request = &*request;
-        if let Some(reply) = self.logins.find_earlier_login(request, &mut txn)? {
-            return Ok(Attempt::Done(self.build_response(request, reply, None, &mut txn)?));
-        }
 
-        let lockout = self.logins.check_lockout(request, &mut txn)?;
-        let handled = self.handlers.handle(request, &mut txn).await;
-        let reply = match self.logins.apply_lockout(request, lockout, handled) {
-            Ok(reply) => reply,
-            Err(error) => {
-                // A failed login is counted in a transaction of its own, perhaps in the same row: release the locks first, to avoid a
-                // deadlock.
-                row_lock.release();
-                return Box::pin(self.reject(request, txn, error)).await;
+        let reply = if request.target.is_login() {
+            match Box::pin(self.handle_login(request, &mut txn, row_lock)).await? {
+                Continue(reply) => reply,
+                Break(attempt) => return Ok(attempt),
             }
+        } else {
+            // A rejection waits for a quorum round. Other writers of its rows need not.
+            self.handlers.handle(request, &mut txn).await.inspect_err(|_| row_lock.release())?
         };
 
-        undo_job::admit(request, &mut txn)?;
-        self.logins.check_repeatable(request, &reply, &txn)?;
-        let needs_primary = txn.reader().role().is_secondary() && portable::writes_primary_rows(&txn);
-        if needs_primary && !self.logins.is_portable_login(request, &reply, &txn) {
-            // What the primary returns is stored in transactions of their own: release the locks first, to avoid a deadlock.
-            row_lock.release();
-            return Box::pin(self.forward_to_primary(request, &reply, &mut txn)).await;
+        match self.next_step(request, &reply, &txn)? {
+            Step::Commit => self.commit_and_respond(request, reply, txn, row_lock).await,
+            Step::CommitRevocation => Box::pin(self.commit_revocation(request, reply, txn, row_lock)).await,
+            Step::CommitUndoJob => Box::pin(self.commit_undo_job(request, reply, txn, row_lock)).await,
+            Step::Forward => Box::pin(self.forward_to_primary(request, &reply, &mut txn, row_lock)).await,
+            Step::Respond => Ok(Attempt::Done(self.build_response(request, reply, None, &mut txn)?)),
         }
-        if matches!(request.ctx.origin, RequestOrigin::Secondary { .. }) && txn.writes(Scope::Local) {
-            return Err(RequestError::Denied);
-        }
-        if self.has_replaced_state(request, &txn) {
-            return Ok(Attempt::Done(self.build_response(request, reply, None, &mut txn)?));
-        }
+    }
 
+    /// Runs all stages after the handler.
+    async fn commit_and_respond(
+        &self,
+        request: &AuthorizedRequest<'_>,
+        reply: Reply,
+        mut txn: Txn,
+        row_lock: &mut RowLockGuard,
+    ) -> Result<Attempt<Response>, RequestError> {
         let version_change = self.publisher.version_change(request, &mut txn);
         let wrapping = WrapRequest::of(request, &reply);
-        let completion = Completion::new(wrapping);
-        let attempt = if request.target.route.revocation == Some(Revocation::Token) && portable::writes_portable_rows(&txn) {
-            Box::pin(self.complete_revocation(request, reply, &completion, txn, row_lock)).await?
-        } else {
-            self.complete(request, reply, &completion, txn, row_lock).await?
-        };
-        let completed = match attempt {
+        let completed = match self.complete(request, reply, &Completion::new(wrapping), txn, row_lock).await? {
             Attempt::Done(completed) => completed,
             Attempt::Failed(failure) => return Ok(Attempt::Failed(failure)),
         };
@@ -177,21 +171,19 @@ impl Stages {
         Ok(txn.is_read_only().then_some(response))
     }
 
-    /// Counts a failed login before it waits for the primary, so that the wait allows no further guesses.
-    async fn reject(&self, request: &AuthorizedRequest<'_>, txn: Txn, error: RequestError) -> Result<Attempt<Response>, RequestError> {
-        let error = self.logins.record_failed_login(request, error).await;
-        if self.freshness.was_login_behind(request, txn, &error).await? { Ok(Attempt::CONFLICT) } else { Err(error) }
-    }
-
-    /// Reports whether the request replaced the state of the cluster, by the state of a primary or of a snapshot. Rows that the request
-    /// would still write, such as the use of its token, are gone with the old state.
-    fn has_replaced_state(&self, request: &AuthorizedRequest<'_>, txn: &Txn) -> bool {
-        if request.target.route.writes != WriteScope::Cluster {
-            return false;
+    /// Commits the revocation of a portable token. Its response names the sites that don't receive it.
+    async fn commit_revocation(
+        &self,
+        request: &AuthorizedRequest<'_>,
+        reply: Reply,
+        txn: Txn,
+        row_lock: &mut RowLockGuard,
+    ) -> Result<Attempt<Response>, RequestError> {
+        let absent_sites = async { Ok(self.freshness.sites.warn_of_absent_sites().await) };
+        let (mut attempt, warning) = try_join(self.commit_and_respond(request, reply, txn, row_lock), absent_sites).await?;
+        if let Attempt::Done(response) = &mut attempt {
+            response.warnings.extend(warning);
         }
-        let before = txn.reader();
-        let store = &self.context.store;
-        let is_filling = |before, now| before != now && matches!(now, ReplicationRole::Secondary { sync: SyncState::Initial, .. });
-        request.ctx.request.upload.is_some() || is_filling(before.role(), store.role()) || is_filling(before.dr_role(), store.dr_role())
+        Ok(attempt)
     }
 }

@@ -7,6 +7,7 @@ use super::complete::Completion;
 use super::retries::Attempt;
 use super::undo_job::starts_undo_job;
 use super::wrap::WrapRequest;
+use crate::base::row_locks::RowLockGuard;
 use crate::base::{RequestError, Response};
 use crate::pipeline::prepare::{AuthorizedRequest, RequestOrigin, requested_durability};
 use crate::set::PrimaryWriteRequest;
@@ -50,7 +51,10 @@ impl Stages {
         request: &AuthorizedRequest<'_>,
         reply: &Reply,
         txn: &mut Txn,
+        row_lock: &mut RowLockGuard,
     ) -> Result<Attempt<Response>, RequestError> {
+        // The primary's response is stored in transactions of its own: release the locks first, to avoid a deadlock.
+        row_lock.release();
         match &reply.body {
             Body::Login(_) => self.log_in_by_primary(request, reply).await.map(Attempt::Done),
             // This cluster creates the tokens of its clients.

@@ -3,6 +3,7 @@
 //! An auth method returns a [`Grant`]; only this stage turns it into a token. Not here: token rules (`access::token`).
 
 mod entity;
+mod handle;
 mod lockout;
 mod memberships;
 mod passcodes;
@@ -81,12 +82,12 @@ impl Logins {
     }
 
     /// Reports whether `reply` is a login whose shared writes are committed together with its token.
-    pub fn is_portable_login(&self, request: &AuthorizedRequest<'_>, reply: &Reply, txn: &Txn) -> bool {
+    fn is_portable_login(&self, request: &AuthorizedRequest<'_>, reply: &Reply, txn: &Txn) -> bool {
         matches!(self.login_placement(request, reply, txn), Ok(Some(Placement::Portable)))
     }
 
     /// `None` unless `reply` is a login.
-    fn login_placement(&self, request: &AuthorizedRequest<'_>, reply: &Reply, txn: &Txn) -> Result<Option<Placement>, EngineError> {
+    pub fn login_placement(&self, request: &AuthorizedRequest<'_>, reply: &Reply, txn: &Txn) -> Result<Option<Placement>, EngineError> {
         let Body::Login(grant) = &reply.body else { return Ok(None) };
         self.tokens.login_placement(txn, &request.target.mounted.mount, token_kind(request, grant), grant.scope).map(Some)
     }

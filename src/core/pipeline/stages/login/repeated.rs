@@ -7,8 +7,8 @@ use super::Logins;
 use crate::access::token::TokenError;
 use crate::access::token::repeatable::{REPETITION_WINDOW, RepeatableLogin};
 use crate::access::token::spec::auth_block;
-use crate::base::{Placement, SiteSet as _, portable};
-use crate::pipeline::prepare::{AuthorizedRequest, RequestOrigin};
+use crate::base::SiteSet as _;
+use crate::pipeline::prepare::AuthorizedRequest;
 use coffer_barrier::Txn;
 use coffer_sdk::{Body, EngineError, Grant, Reply};
 use coffer_types::site_headers::IDEMPOTENCY_KEY;
@@ -20,7 +20,7 @@ const REVOKED: &str = "the token of this X-Coffer-Idempotency-Key is no longer v
 
 impl Logins {
     /// Returns `None` unless the request is a login with a key, at a mount that issues portable tokens.
-    fn repeatable_login<'r>(&self, request: &'r AuthorizedRequest<'_>) -> Result<Option<RepeatableLogin<'r>>, EngineError> {
+    pub fn repeatable_login<'r>(&self, request: &'r AuthorizedRequest<'_>) -> Result<Option<RepeatableLogin<'r>>, EngineError> {
         let sent = request.ctx.request;
         let Some(key) = sent.headers.get(IDEMPOTENCY_KEY).and_then(|values| values.first()) else { return Ok(None) };
         if key.len() < KEY_CHARS_MIN {
@@ -54,19 +54,6 @@ impl Logins {
             return Ok(Some(login.unsalted_token()));
         }
         Ok(Some(login.record_token(txn, self.context.entropy.as_ref(), request.ctx.now)))
-    }
-
-    /// Refuses to spend a secret ID on a local token if the client may repeat the login: the repetition would find neither.
-    pub fn check_repeatable(&self, request: &AuthorizedRequest<'_>, reply: &Reply, txn: &Txn) -> Result<(), EngineError> {
-        // The secondary that has forwarded a login places its token.
-        if !matches!(request.ctx.origin, RequestOrigin::Client) {
-            return Ok(());
-        }
-        let falls_back = self.login_placement(request, reply, txn)? == Some(Placement::Fallback);
-        if falls_back && portable::writes_primary_rows(txn) && self.repeatable_login(request)?.is_some() {
-            return Err(EngineError::Unavailable("this login needs a primary, and has spent nothing: try again".to_owned()));
-        }
-        Ok(())
     }
 
     /// Returns the token of an earlier run of this login.
