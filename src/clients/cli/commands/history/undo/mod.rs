@@ -103,10 +103,11 @@ fn request_fields(run: &Invocation) -> Result<Map<String, Value>, Failure> {
     fields.extend(coffer_types::object(json!({
         "dry_run": run.is("dry-run"),
         "force": run.is("force"),
-        "include_undos": run.is("include-undos"),
         "include_credentials": run.parsed.list("include-credentials"),
         "mount_paths": mount_paths,
     })));
+    // A policy's allowed_parameters may lack this field.
+    fields.extend(run.is("include-undos").then(|| ("include_undos".to_owned(), true.into())));
     Ok(fields)
 }
 
