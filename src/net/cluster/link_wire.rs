@@ -478,6 +478,12 @@ mod tests {
     }
 
     #[test]
+    fn a_call_without_a_caller_keeps_its_bytes() {
+        let call = primary_call(PrimaryWriteRequest::of_cluster(String::new(), "sys/a", serde_json::Map::new()));
+        assert_eq!(prost::Message::encode_to_vec(&call), b"\x10\x04\x1a\x05sys/a\x22\x02{}");
+    }
+
+    #[test]
     fn calls_round_trip() {
         for (operation, _) in OPERATIONS {
             let call = PrimaryWriteRequest {

@@ -153,21 +153,51 @@ pub fn parse_response<T: DeserializeOwned>(response: &PrimaryWriteResponse) -> O
 mod tests {
     use super::*;
 
-    #[test]
-    fn calls_are_encoded_as_by_earlier_releases() {
-        let commit = json!({ "read": [["a", null]], "written": [["a", "AA=="]], "durability": "sync", "needs_confirmation": true });
-        for (path, data) in [
-            ("sys/internal/mfa/use", json!({ "request_id": "r", "passcodes": [] })),
-            ("sys/internal/mounts/report", json!({ "mount": "m", "cluster": "c", "report": {} })),
-            ("sys/internal/plugins/lease", json!({ "mount": "m", "request": "AA==" })),
-            ("sys/internal/portable/commit", commit),
-            ("sys/internal/portable/absent-sites", json!({})),
-            ("sys/internal/replication/read-index", json!({})),
-        ] {
-            let released = PrimaryWriteRequest::of_cluster(String::new(), path, object(data));
-            let call = PrimaryCall::decode(&mut released.clone()).unwrap().unwrap();
-            assert_eq!(call.encode(), released);
+    /// Checks that `body` at `path` is a call, and that it and each of its `replies` are encoded with the same bytes again.
+    #[track_caller]
+    fn check<R: Serialize + DeserializeOwned>(path: &str, body: &str, replies: &[&str]) {
+        let message = PrimaryWriteRequest::of_cluster(String::new(), path, serde_json::from_str(body).unwrap());
+        let encoded = PrimaryCall::decode(&mut message.clone()).unwrap().unwrap().encode();
+        assert_eq!((&encoded, json!(encoded.data).to_string().as_str()), (&message, body));
+        for reply in replies {
+            assert_eq!(json!(serde_json::from_str::<R>(reply).unwrap()).to_string(), *reply);
         }
+    }
+
+    #[test]
+    fn calls_and_replies_keep_their_bytes() {
+        check::<EntityId>(
+            "sys/internal/identity/admit",
+            r#"{"namespace":"Ab3xZ","accessor":"a","is_local":false,"name":"ann","spelling":"Ann","metadata":{"k":"v"},"groups":["g"]}"#,
+            &[r#"{"entity_id":"e"}"#],
+        );
+        check::<PasscodeResult>(
+            "sys/internal/mfa/use",
+            r#"{"request_id":"r","passcodes":[{"entity":"e","method":"m","period":7}]}"#,
+            &[r#"{"used_before":true}"#],
+        );
+        check::<()>("sys/internal/mounts/report", r#"{"mount":"m","cluster":"c","report":{"k":1}}"#, &["null"]);
+        check::<Map<String, Value>>("sys/internal/plugins/lease", r#"{"mount":"m","request":"AA=="}"#, &[r#"{"plugin_reply":"AA=="}"#]);
+        check::<CommitResult>(
+            "sys/internal/portable/commit",
+            r#"{"read":[["a",null],["b","ff"]],"written":[["a","AA=="],["b",null]],"durability":"sync","needs_confirmation":true}"#,
+            &[r#"{"committed":false}"#],
+        );
+        check::<AbsentSites>("sys/internal/portable/absent-sites", "{}", &[r#"{"sites":["eu"]}"#]);
+        check::<ReadIndex>(
+            "sys/internal/replication/read-index",
+            "{}",
+            &[
+                r#"{"generation":2,"commits_entities":true}"#,
+                r#"{"generation":2,"primacy":{"voter":"eu","rank":{"performance":2,"dr":0}},"commits_entities":true}"#,
+            ],
+        );
+        let history = json!(vec![9; 32]);
+        check::<()>(
+            "sys/internal/replication/confirm",
+            &format!(r#"{{"generation":2,"wal":7,"history":{history},"durability":"sync","is_lease_change":true,"primacy":null}}"#),
+            &["null"],
+        );
     }
 
     #[test]
