@@ -58,6 +58,8 @@ pub struct FakeUpstream {
     pub primary: Mutex<Option<PrimaryWriteResponse>>,
     /// The primary rejects this cluster.
     pub is_revoked: AtomicBool,
+    /// The primary's next response is lost.
+    pub loses_response: AtomicBool,
     /// Requests to the primary.
     pub requests: Mutex<Vec<PrimaryWriteRequest>>,
     /// Another node is active, and crashes before it responds.
@@ -77,6 +79,9 @@ impl Upstream for FakeUpstream {
         self.requests.lock().push(call);
         if self.is_revoked.load(Ordering::Relaxed) {
             return Err(ForwardError::Refused("this secondary was revoked".to_owned()));
+        }
+        if self.loses_response.swap(false, Ordering::Relaxed) {
+            return Err(ForwardError::Unknown("no response".to_owned()));
         }
         self.primary.lock().clone().ok_or_else(|| ForwardError::Unreachable("no primary".to_owned()))
     }

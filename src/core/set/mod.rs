@@ -68,6 +68,7 @@ pub use protocol::{
     PortCheckError, PrimaryClient, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse, PromotionAck, PromotionNotice, RawRequest,
     RawResponse, RequestServer, SecondaryService, SiteState, Upstream, UpstreamNodes,
 };
+pub use protocol::{Call, CallError, Delivery};
 pub(crate) use protocol::{DrillRequest, HealthScope};
 pub use record::{SuccessorCluster, promotions};
 pub use service::ReplicationService;

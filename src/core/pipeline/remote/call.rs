@@ -1,6 +1,6 @@
-//! The calls that a secondary sends to its primary on its own behalf, and their responses.
+//! The calls that a secondary sends to its primary on its own behalf, their replies, and the messages in which both travel.
 //!
-//! A call travels as a forwarded write to a path that no endpoint has. So clients cannot send one, and a release without it rejects it.
+//! A call travels as a forwarded write to a path that no endpoint has, so clients cannot send one.
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -9,38 +9,110 @@ use serde_json::{Map, Value, json};
 use crate::access::identity::Login;
 use crate::access::mfa::UsedPasscode;
 use crate::base::Durability;
-use crate::set::{PrimaryWriteRequest, PrimaryWriteResponse};
+use crate::set::{Call, CallError, Delivery, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_rules::{Delegation, Primacy};
-use coffer_types::object;
+use coffer_sdk::EngineError;
+use coffer_types::{Position, object};
 
-const ADMIT: &str = "sys/internal/identity/admit";
-const USE_PASSCODES: &str = "sys/internal/mfa/use";
-const REPORT: &str = "sys/internal/mounts/report";
-const LEASE_OPERATION: &str = "sys/internal/plugins/lease";
-const COMMIT: &str = "sys/internal/portable/commit";
-const ABSENT_SITES: &str = "sys/internal/portable/absent-sites";
-const CONFIRM: &str = "sys/internal/replication/confirm";
-const READ_INDEX: &str = "sys/internal/replication/read-index";
+/// A call of a secondary to its primary.
+pub trait PrimaryCall: Call<Reply: Serialize + DeserializeOwned> + Serialize {
+    /// Path of the forwarded write that carries the call.
+    const PATH: &str;
 
-/// A call of a secondary.
-pub enum PrimaryCall {
-    /// Creates or updates the entity of a login. Returns an [`EntityId`].
-    Admit(Login),
-    /// Marks passcodes as used. Returns a [`PasscodeResult`].
-    UsePasscodes(PasscodeUse),
-    /// Merges the report of a mount.
-    Report(ClusterReport),
-    /// Runs a plugin's renewal or revocation that writes shared rows. Returns the plugin's reply.
-    LeaseOperation(LeaseOperation),
-    /// Commits the shared part of a transaction. Returns a [`CommitResult`].
-    Commit(SharedWrites),
-    /// Returns the [`AbsentSites`].
-    AbsentSites,
-    /// Returns the primary's position, and a [`ReadIndex`].
-    ReadIndex,
-    /// Returns a confirmation to the primary. Returns its warnings.
-    Confirm(Delegation),
+    fn encode(&self) -> PrimaryWriteRequest {
+        PrimaryWriteRequest::of_cluster(String::new(), Self::PATH, object(json!(self)))
+    }
+
+    /// On the primary: returns the data of the response.
+    fn encode_reply(&self, reply: Self::Reply) -> Value {
+        json!(reply)
+    }
+
+    fn decode_reply(response: PrimaryWriteResponse) -> Result<Replied<Self::Reply>, CallError> {
+        let PrimaryWriteResponse { status, errors, data, warnings, position, .. } = response;
+        if status >= 300 {
+            return Err(error_of(status, errors.join("; ")));
+        }
+        let reply = serde_json::from_value(data.map_or(Value::Null, Value::Object));
+        let reply = reply.map_err(|_| CallError::Unknown(format!("invalid reply of the primary to {}", Self::PATH)))?;
+        Ok(Replied { reply, position, warnings })
+    }
 }
+
+/// The result of a call that has succeeded.
+pub struct Replied<R> {
+    pub reply: R,
+    /// Position of the primary's shared log after the call.
+    pub position: Position,
+    pub warnings: Vec<String>,
+}
+
+fn error_of(status: u16, text: String) -> CallError {
+    CallError::Rejected(match status {
+        400 | 413 => EngineError::Invalid(text),
+        403 => EngineError::Denied,
+        404 => EngineError::NotFound(text),
+        500 => return CallError::Unknown(text),
+        _ => EngineError::Unavailable(text),
+    })
+}
+
+/// Declares each call as `Name(message) -> reply, delivery, path`.
+macro_rules! primary_calls {
+    ($($(#[$doc:meta])* $name:ident($message:ty) -> $reply:ty, $delivery:ident, $path:literal;)*) => {
+        $(
+            impl Call for $message {
+                type Reply = $reply;
+                const DELIVERY: Delivery = Delivery::$delivery;
+            }
+
+            impl PrimaryCall for $message {
+                const PATH: &str = $path;
+            }
+        )*
+
+        /// A call, as the primary receives it.
+        pub enum ReceivedCall {
+            $($(#[$doc])* $name($message),)*
+        }
+
+        impl ReceivedCall {
+            /// Takes the call out of `message`. Returns `None` for a client's write, which stays unchanged.
+            pub fn decode(message: &mut PrimaryWriteRequest) -> Option<serde_json::Result<Self>> {
+                let mut take_data = || Value::Object(std::mem::take(&mut message.data));
+                match message.path.as_str() {
+                    $($path => Some(serde_json::from_value(take_data()).map(Self::$name)),)*
+                    _ => None,
+                }
+            }
+        }
+    };
+}
+
+primary_calls! {
+    /// Creates or updates the entity of a login.
+    Admit(Login) -> EntityId, AtMostOnce, "sys/internal/identity/admit";
+    /// Marks passcodes as used.
+    UsePasscodes(PasscodeUse) -> PasscodeResult, AtMostOnce, "sys/internal/mfa/use";
+    /// Merges the report of a mount.
+    Report(ClusterReport) -> (), AtMostOnce, "sys/internal/mounts/report";
+    /// Runs a plugin's renewal or revocation that writes shared rows.
+    LeaseOperation(LeaseOperation) -> LeaseResult, AtMostOnce, "sys/internal/plugins/lease";
+    /// Commits the shared part of a transaction.
+    Commit(SharedWrites) -> CommitResult, AtMostOnce, "sys/internal/portable/commit";
+    /// Lists the secondaries that don't receive the primary's records.
+    AbsentSites(GetAbsentSites) -> AbsentSites, Idempotent, "sys/internal/portable/absent-sites";
+    /// Confirms that the position of the response covers all acknowledged writes.
+    ReadIndex(GetReadIndex) -> ReadIndex, Idempotent, "sys/internal/replication/read-index";
+    /// Returns a confirmation to the primary.
+    Confirm(Delegation) -> (), AtMostOnce, "sys/internal/replication/confirm";
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct GetAbsentSites {}
+
+#[derive(Serialize, Deserialize)]
+pub struct GetReadIndex {}
 
 /// Passcodes that a login at a secondary uses.
 #[derive(Serialize, Deserialize)]
@@ -87,6 +159,12 @@ pub struct PasscodeResult {
 }
 
 #[derive(Serialize, Deserialize)]
+pub struct LeaseResult {
+    /// The encoded reply of the plugin.
+    pub plugin_reply: String,
+}
+
+#[derive(Serialize, Deserialize)]
 pub struct CommitResult {
     /// False after a conflict.
     pub committed: bool,
@@ -104,49 +182,9 @@ pub struct ReadIndex {
     /// The claim that the secondary must check, if it has offered to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub primacy: Option<Primacy>,
-    /// Whether a [`PrimaryCall::Commit`] may contain the entity of a first login.
+    /// Whether a commit may contain the entity of a first login.
     #[serde(default)]
     pub commits_entities: bool,
-}
-
-impl PrimaryCall {
-    pub fn encode(&self) -> PrimaryWriteRequest {
-        let (path, data) = match self {
-            Self::Admit(login) => (ADMIT, json!(login)),
-            Self::UsePasscodes(passcodes) => (USE_PASSCODES, json!(passcodes)),
-            Self::Report(report) => (REPORT, json!(report)),
-            Self::LeaseOperation(operation) => (LEASE_OPERATION, json!(operation)),
-            Self::Commit(writes) => (COMMIT, json!(writes)),
-            Self::AbsentSites => (ABSENT_SITES, json!({})),
-            Self::ReadIndex => (READ_INDEX, json!({})),
-            Self::Confirm(delegation) => (CONFIRM, json!(delegation)),
-        };
-        PrimaryWriteRequest::of_cluster(String::new(), path, object(data))
-    }
-
-    /// Takes the call out of `message`. Returns `None` for a client's write, which stays unchanged.
-    pub fn decode(message: &mut PrimaryWriteRequest) -> Option<serde_json::Result<Self>> {
-        fn take<T: DeserializeOwned>(data: &mut Map<String, Value>) -> serde_json::Result<T> {
-            serde_json::from_value(Value::Object(std::mem::take(data)))
-        }
-        let data = &mut message.data;
-        Some(match message.path.as_str() {
-            ADMIT => take(data).map(Self::Admit),
-            USE_PASSCODES => take(data).map(Self::UsePasscodes),
-            REPORT => take(data).map(Self::Report),
-            LEASE_OPERATION => take(data).map(Self::LeaseOperation),
-            COMMIT => take(data).map(Self::Commit),
-            ABSENT_SITES => Ok(Self::AbsentSites),
-            READ_INDEX => Ok(Self::ReadIndex),
-            CONFIRM => take(data).map(Self::Confirm),
-            _ => return None,
-        })
-    }
-}
-
-/// Returns the result of a call; `None` if the primary has rejected it.
-pub fn parse_response<T: DeserializeOwned>(response: &PrimaryWriteResponse) -> Option<T> {
-    T::deserialize(response.data.as_ref()?).ok()
 }
 
 #[cfg(test)]
@@ -155,36 +193,39 @@ mod tests {
 
     /// Checks that `body` at `path` is a call, and that it and each of its `replies` are encoded with the same bytes again.
     #[track_caller]
-    fn check<R: Serialize + DeserializeOwned>(path: &str, body: &str, replies: &[&str]) {
+    fn check<C: PrimaryCall + DeserializeOwned>(path: &str, body: &str, replies: &[&str]) {
         let message = PrimaryWriteRequest::of_cluster(String::new(), path, serde_json::from_str(body).unwrap());
-        let encoded = PrimaryCall::decode(&mut message.clone()).unwrap().unwrap().encode();
+        ReceivedCall::decode(&mut message.clone()).unwrap().unwrap();
+        let call: C = serde_json::from_str(body).unwrap();
+        let encoded = call.encode();
         assert_eq!((&encoded, json!(encoded.data).to_string().as_str()), (&message, body));
         for reply in replies {
-            assert_eq!(json!(serde_json::from_str::<R>(reply).unwrap()).to_string(), *reply);
+            let response = PrimaryWriteResponse { status: 200, data: serde_json::from_str(reply).unwrap(), ..Default::default() };
+            assert_eq!(call.encode_reply(C::decode_reply(response).unwrap().reply).to_string(), *reply);
         }
     }
 
     #[test]
     fn calls_and_replies_keep_their_bytes() {
-        check::<EntityId>(
+        check::<Login>(
             "sys/internal/identity/admit",
             r#"{"namespace":"Ab3xZ","accessor":"a","is_local":false,"name":"ann","spelling":"Ann","metadata":{"k":"v"},"groups":["g"]}"#,
             &[r#"{"entity_id":"e"}"#],
         );
-        check::<PasscodeResult>(
+        check::<PasscodeUse>(
             "sys/internal/mfa/use",
             r#"{"request_id":"r","passcodes":[{"entity":"e","method":"m","period":7}]}"#,
             &[r#"{"used_before":true}"#],
         );
-        check::<()>("sys/internal/mounts/report", r#"{"mount":"m","cluster":"c","report":{"k":1}}"#, &["null"]);
-        check::<Map<String, Value>>("sys/internal/plugins/lease", r#"{"mount":"m","request":"AA=="}"#, &[r#"{"plugin_reply":"AA=="}"#]);
-        check::<CommitResult>(
+        check::<ClusterReport>("sys/internal/mounts/report", r#"{"mount":"m","cluster":"c","report":{"k":1}}"#, &["null"]);
+        check::<LeaseOperation>("sys/internal/plugins/lease", r#"{"mount":"m","request":"AA=="}"#, &[r#"{"plugin_reply":"AA=="}"#]);
+        check::<SharedWrites>(
             "sys/internal/portable/commit",
             r#"{"read":[["a",null],["b","ff"]],"written":[["a","AA=="],["b",null]],"durability":"sync","needs_confirmation":true}"#,
             &[r#"{"committed":false}"#],
         );
-        check::<AbsentSites>("sys/internal/portable/absent-sites", "{}", &[r#"{"sites":["eu"]}"#]);
-        check::<ReadIndex>(
+        check::<GetAbsentSites>("sys/internal/portable/absent-sites", "{}", &[r#"{"sites":["eu"]}"#]);
+        check::<GetReadIndex>(
             "sys/internal/replication/read-index",
             "{}",
             &[
@@ -193,7 +234,7 @@ mod tests {
             ],
         );
         let history = json!(vec![9; 32]);
-        check::<()>(
+        check::<Delegation>(
             "sys/internal/replication/confirm",
             &format!(r#"{{"generation":2,"wal":7,"history":{history},"durability":"sync","is_lease_change":true,"primacy":null}}"#),
             &["null"],
@@ -201,9 +242,17 @@ mod tests {
     }
 
     #[test]
+    fn only_a_rejection_proves_that_a_commit_has_not_happened() {
+        for (status, is_rejection) in [(200, false), (500, false), (400, true), (413, true), (503, true)] {
+            let error = SharedWrites::decode_reply(PrimaryWriteResponse { status, ..Default::default() }).err().unwrap();
+            assert_eq!(matches!(error, CallError::Rejected(_)), is_rejection, "{status}");
+        }
+    }
+
+    #[test]
     fn a_forwarded_write_is_no_call() {
         let mut write = PrimaryWriteRequest::of_cluster(String::new(), "sys/internal/counters/config", object(json!({ "enabled": true })));
-        assert!(PrimaryCall::decode(&mut write).is_none());
+        assert!(ReceivedCall::decode(&mut write).is_none());
         assert_eq!(write.data.len(), 1);
     }
 }

@@ -17,10 +17,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::call::{CommitResult, PrimaryCall, SharedWrites, parse_response};
+use super::call::{CommitResult, Replied, SharedWrites};
 use super::sites::Sites;
 use crate::base::{CommitError, Footprint, NodeState, RemoteCommit, RequestError, SiteSet as _, WriteError, identity_keys, portable};
-use crate::set::PrimaryWriteResponse;
+use crate::set::CallError;
 use coffer_barrier::{BarrierError, SharedPart, Txn, Write};
 use coffer_sdk::{EngineError, MountClass};
 use coffer_shipping::RowFilter as _;
@@ -86,7 +86,7 @@ impl Sites {
         needs_confirmation: bool,
     ) -> Result<RemoteCommit, WriteError> {
         let writes = SharedWrites::new(part, view, needs_confirmation)?;
-        let result = self.exchange_commit(&PrimaryCall::Commit(writes)).await;
+        let result = self.exchange_commit(&writes).await;
         // The primary may have an earlier release by now.
         self.commits_entities.fetch_and(result.is_ok(), Ordering::Relaxed);
         let outcome = match &result {
@@ -99,42 +99,37 @@ impl Sites {
         result
     }
 
-    async fn exchange_commit(&self, call: &PrimaryCall) -> Result<RemoteCommit, WriteError> {
-        let Some(response) = self.send_across_failover(call).await? else { return Ok(RemoteCommit::Promoted) };
-        let is_committed = match response.status {
-            200 => parse_response(&response).is_some_and(|result: CommitResult| result.committed),
-            500 => return Err(CommitError::Unknown.into()),
-            400 | 413 => return Err(EngineError::Invalid(response.errors.join("; ")).into()),
-            _ => return Err(EngineError::Unavailable(response.errors.join("; ")).into()),
-        };
-        match (is_committed, self.primary.wait_until_replicated(response.position).await) {
-            (true, true) => Ok(RemoteCommit::Done(response.position)),
+    async fn exchange_commit(&self, writes: &SharedWrites) -> Result<RemoteCommit, WriteError> {
+        let Some(Replied { reply, position, .. }) = self.send_across_failover(writes).await? else { return Ok(RemoteCommit::Promoted) };
+        match (reply.committed, self.primary.wait_until_replicated(position).await) {
+            (true, true) => Ok(RemoteCommit::Done(position)),
             (true, false) => Err(CommitError::Unknown.into()),
             (false, true) => Ok(RemoteCommit::Conflict),
             (false, false) => Err(EngineError::Unavailable(BEHIND.to_owned()).into()),
         }
     }
 
-    /// Sends `call` until a primary has received it. Returns `None` if this cluster has become the primary.
-    async fn send_across_failover(&self, call: &PrimaryCall) -> Result<Option<PrimaryWriteResponse>, WriteError> {
+    /// Sends `writes` until a primary has received them. Returns `None` if this cluster has become the primary.
+    async fn send_across_failover(&self, writes: &SharedWrites) -> Result<Option<Replied<CommitResult>>, WriteError> {
         let deadline = Instant::now() + self.gate.failover_time();
         while self.context.store.role().is_secondary() {
             if self.is_cut_off() || Instant::now() >= deadline || self.lifecycle.node_state() != NodeState::Active {
                 return Err(EngineError::Unavailable(NO_PRIMARY.to_owned()).into());
             }
-            match timeout(RESPONSE_TIMEOUT, self.primary.call(call)).await {
-                Ok(Ok(response)) => return Ok(Some(response)),
-                Ok(Err(RequestError::UpstreamUnreachable { may_have_happened: false, .. })) => sleep(FAILOVER_POLL_INTERVAL).await,
-                Ok(Err(_)) | Err(_) => return Err(CommitError::Unknown.into()),
+            match timeout(RESPONSE_TIMEOUT, self.primary.commit(writes)).await {
+                Ok(Ok(replied)) => return Ok(Some(replied)),
+                Ok(Err(CallError::NotSent(_))) => sleep(FAILOVER_POLL_INTERVAL).await,
+                Ok(Err(CallError::Rejected(error))) => return Err(error.into()),
+                Ok(Err(CallError::Unknown(_))) | Err(_) => return Err(CommitError::Unknown.into()),
             }
         }
         Ok(None)
     }
 
     /// On the primary: commits the writes of the secondary `id`.
-    pub async fn commit_for_secondary(&self, id: &str, writes: SharedWrites) -> Result<CommitResult, RequestError> {
+    pub async fn commit_for_secondary(&self, id: &str, writes: &mut SharedWrites) -> Result<CommitResult, RequestError> {
         let footprint = Footprint::current().filter(|_| self.context.store.capabilities().shared_writes).ok_or(RequestError::NoActive)?;
-        let writes = self.check_commit(id, writes)?;
+        self.check_commit(id, writes)?;
         footprint.raise(writes.durability);
         let committed = self.context.write(|txn| writes.apply(txn)).await?;
         footprint.state().is_lease_change = committed && writes.needs_confirmation;
@@ -143,7 +138,7 @@ impl Sites {
 
     /// A secondary writes only rows that its filter selects: portable ones, and those of a login: its entity, and the rows of the auth method,
     /// where it spends a secret ID.
-    fn check_commit(&self, id: &str, mut commit: SharedWrites) -> Result<SharedWrites, EngineError> {
+    fn check_commit(&self, id: &str, commit: &mut SharedWrites) -> Result<(), EngineError> {
         let filter = self.replication.filters.filter_of(id).map_err(EngineError::Unavailable)?;
         let is_selected = |path: &str| filter.as_ref().is_none_or(|filter| filter.selects(path));
         let router = self.mounts.router()?;
@@ -159,6 +154,6 @@ impl Sites {
             return Err(EngineError::Unavailable("the primary's settings or paths filter don't let this site write these rows".to_owned()));
         }
         commit.read.retain(|(path, _)| is_selected(path));
-        Ok(commit)
+        Ok(())
     }
 }

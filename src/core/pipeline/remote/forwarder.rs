@@ -7,11 +7,15 @@ use futures::future::{Either, select, try_join};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::call::PrimaryCall;
+use super::call::{CommitResult, PrimaryCall, Replied, SharedWrites};
 use crate::base::{NodeContext, NodeState, RequestError, WaitCause, WaitTimer, prove_sync};
 use crate::node::lifecycle::Lifecycle;
-use crate::set::{ForwardError, Offer, PrimaryCircuitBreaker, PrimaryWriteRequest, PrimaryWriteResponse, SyncGate, Upstream, Urgency};
+use crate::set::{
+    Call as _, CallError, Delivery, ForwardError, Offer, PrimaryCircuitBreaker, PrimaryWriteRequest, PrimaryWriteResponse, SyncGate,
+    Upstream, Urgency,
+};
 use coffer_rules::{Delegation, GroupState};
+use coffer_sdk::Caller;
 use coffer_types::limits::{FAILOVER_POLL_INTERVAL, FAILOVER_WAIT_MAX};
 use coffer_types::{Position, WalIndex};
 
@@ -40,25 +44,51 @@ pub struct PrimaryForwarder {
 prove_sync!(PrimaryForwarder: context, lifecycle, upstream, circuit_breaker, applied, gate, wal_wait);
 
 impl PrimaryForwarder {
-    /// Sends a call, which no other node can repeat.
-    pub async fn call(&self, call: &PrimaryCall) -> Result<PrimaryWriteResponse, RequestError> {
-        let _wait = WaitTimer::start(WaitCause::OtherSites);
-        let may_restart = false;
-        let message = self.with_offer(call.encode());
-        let is_lease_change = matches!(call, PrimaryCall::Commit(writes) if writes.needs_confirmation);
-        let (response, group) = if is_lease_change {
-            self.send_reading_group(message, Urgency::Request).await?
-        } else {
-            (self.send(message, may_restart).await?, None)
-        };
-        self.confirm(response, group.as_ref()).await
+    /// Sends a call of this cluster.
+    pub async fn call<C: PrimaryCall>(&self, call: &C) -> Result<Replied<C::Reply>, CallError> {
+        C::decode_reply(self.exchange(call.encode(), C::DELIVERY).await?)
     }
 
-    /// Returns the response of the primary, once it may reach the client. If another node or this cluster must run the request by now, the
-    /// request starts again, if it `may_restart`: not after a use of its token was consumed.
-    pub async fn forward(&self, message: PrimaryWriteRequest, may_restart: bool) -> Result<PrimaryWriteResponse, RequestError> {
+    /// Sends a call that the primary runs only if the token of `caller` is valid there. Its request may start again, as in [`Self::forward`].
+    pub async fn call_for<C: PrimaryCall>(&self, caller: &Caller, call: &C) -> Result<Replied<C::Reply>, RequestError> {
+        let may_restart = true;
+        let response = self.exchange(call.encode().for_caller(caller), C::DELIVERY).await;
+        response.and_then(C::decode_reply).map_err(|error| self.request_error(error, may_restart))
+    }
+
+    /// Sends a commit. If it changes a lease, this site also proves that no failover has replaced the primary.
+    pub(super) async fn commit(&self, writes: &SharedWrites) -> Result<Replied<CommitResult>, CallError> {
+        if !writes.needs_confirmation {
+            return self.call(writes).await;
+        }
         let _wait = WaitTimer::start(WaitCause::OtherSites);
-        let response = self.send(self.with_offer(message), may_restart).await?;
+        let (response, group) = self.send_reading_group(self.with_offer(writes.encode()), SharedWrites::DELIVERY, Urgency::Request).await?;
+        SharedWrites::decode_reply(self.confirm(response, group.as_ref()).await?)
+    }
+
+    /// Returns the response of the primary to a client's write. If another node or this cluster must run the request by now, the request
+    /// starts again, if it `may_restart`: not after a use of its token was consumed.
+    pub async fn forward(&self, message: PrimaryWriteRequest, may_restart: bool) -> Result<PrimaryWriteResponse, RequestError> {
+        self.exchange(message, Delivery::AtMostOnce).await.map_err(|error| self.request_error(error, may_restart))
+    }
+
+    fn request_error(&self, error: CallError, may_restart: bool) -> RequestError {
+        match error {
+            CallError::NotSent(_) if may_restart && !self.is_active_secondary() => RequestError::NoActive,
+            CallError::NotSent(text) => RequestError::UpstreamUnreachable { text, may_have_happened: false },
+            CallError::Unknown(text) => RequestError::UpstreamUnreachable { text, may_have_happened: true },
+            CallError::Rejected(error) => error.into(),
+        }
+    }
+
+    fn is_active_secondary(&self) -> bool {
+        self.lifecycle.node_state() == NodeState::Active && self.context.store.role().is_secondary()
+    }
+
+    /// Returns the response of the primary, once it may reach a client.
+    async fn exchange(&self, message: PrimaryWriteRequest, delivery: Delivery) -> Result<PrimaryWriteResponse, CallError> {
+        let _wait = WaitTimer::start(WaitCause::OtherSites);
+        let response = self.send(self.with_offer(message), delivery).await?;
         self.confirm(response, None).await
     }
 
@@ -72,17 +102,17 @@ impl PrimaryForwarder {
     pub(super) async fn send_reading_group(
         &self,
         mut message: PrimaryWriteRequest,
+        delivery: Delivery,
         urgency: Urgency,
-    ) -> Result<(PrimaryWriteResponse, Option<GroupState>), RequestError> {
-        let may_restart = false;
+    ) -> Result<(PrimaryWriteResponse, Option<GroupState>), CallError> {
         let proves_primacy = self.gate.can_read_group();
         message.offer.proves_primacy = proves_primacy;
         let group = async { Ok(if proves_primacy { self.gate.read_group(urgency).await.ok() } else { None }) };
-        try_join(self.send(message, may_restart), group).await
+        try_join(self.send(message, delivery), group).await
     }
 
     /// Confirms a delegated write by this site's own copy. If that is late or fenced, the present primary confirms the write instead.
-    async fn confirm(&self, mut response: PrimaryWriteResponse, group: Option<&GroupState>) -> Result<PrimaryWriteResponse, RequestError> {
+    async fn confirm(&self, mut response: PrimaryWriteResponse, group: Option<&GroupState>) -> Result<PrimaryWriteResponse, CallError> {
         let Some(delegation) = response.delegation.take() else { return Ok(response) };
         let position = delegation.position();
         let has_record = self.wait_until_applied(position.wal).await && self.gate.has_record(position);
@@ -90,30 +120,27 @@ impl PrimaryForwarder {
         metrics::counter!(DELEGATED, "confirmed_by" => if is_confirmed { "secondary" } else { "primary" }).increment(1);
         if !is_confirmed {
             let warnings = Box::pin(self.confirm_by_primary(delegation)).await;
-            let unknown = || RequestError::UpstreamUnreachable { text: UNCONFIRMED.to_owned(), may_have_happened: true };
-            response.warnings.extend(warnings.ok_or_else(unknown)?);
+            response.warnings.extend(warnings.ok_or_else(|| CallError::Unknown(UNCONFIRMED.to_owned()))?);
         }
         Ok(response)
     }
 
     /// Returns the warnings of the confirmation; `None` without one.
     async fn confirm_by_primary(&self, delegation: Delegation) -> Option<Vec<String>> {
-        let may_restart = false;
         if self.context.store.role().is_secondary()
-            && let Ok(response) = self.send(PrimaryCall::Confirm(delegation.clone()).encode(), may_restart).await
+            && let Ok(response) = self.send(delegation.encode(), Delegation::DELIVERY).await
         {
-            return (response.status < 300).then_some(response.warnings);
+            return Delegation::decode_reply(response).ok().map(|replied| replied.warnings);
         }
         // This cluster may have become the primary.
         self.gate.confirm_delegated(&delegation).await.ok().map(Vec::from_iter)
     }
 
     /// Waits during a failover of the primary, unless the primary has been unreachable for longer or rejects this cluster.
-    async fn send(&self, message: PrimaryWriteRequest, may_restart: bool) -> Result<PrimaryWriteResponse, RequestError> {
-        let readonly = |reason: &str| format!("cannot write to readonly storage: {reason}");
-        let failed = |text: String, may_have_happened: bool| Err(RequestError::UpstreamUnreachable { text, may_have_happened });
+    async fn send(&self, message: PrimaryWriteRequest, delivery: Delivery) -> Result<PrimaryWriteResponse, CallError> {
+        let not_sent = |reason: &str| Err(CallError::NotSent(format!("cannot write to readonly storage: {reason}")));
         if let Some(reason) = self.circuit_breaker.open_reason() {
-            return failed(readonly(&format!("the primary has been unreachable for a while: {reason}")), false);
+            return not_sent(&format!("the primary has been unreachable for a while: {reason}"));
         }
         let deadline = Instant::now() + FAILOVER_WAIT_MAX;
         loop {
@@ -122,22 +149,22 @@ impl PrimaryForwarder {
                     self.circuit_breaker.record_success();
                     return Ok(response);
                 }
-                Err(error @ ForwardError::Unknown(_)) => return failed(format!("the write was forwarded to the primary: {error}"), true),
-                Err(ForwardError::Refused(reason)) => {
-                    return failed(readonly(&format!("the primary rejects this secondary: {reason}")), false);
+                Err(error @ ForwardError::Unknown(_)) if delivery == Delivery::AtMostOnce => {
+                    return Err(CallError::Unknown(format!("the write was forwarded to the primary: {error}")));
                 }
+                Err(ForwardError::Refused(reason)) => return not_sent(&format!("the primary rejects this secondary: {reason}")),
                 Err(ForwardError::NoActive) => {
                     "this secondary has no address of its primary: set it with secondary/update-primary".to_owned()
                 }
-                Err(ForwardError::Unreachable(reason)) => format!("the primary is unreachable: {reason}"),
+                Err(ForwardError::Unreachable(reason) | ForwardError::Unknown(reason)) => format!("the primary is unreachable: {reason}"),
             };
             let is_late = self.circuit_breaker.record_failure(&reason) || Instant::now() >= deadline;
-            if self.lifecycle.node_state() != NodeState::Active || !self.context.store.role().is_secondary() {
+            if !self.is_active_secondary() {
                 self.circuit_breaker.record_success();
-                return if may_restart { Err(RequestError::NoActive) } else { failed(readonly(&reason), false) };
+                return not_sent(&reason);
             }
             if is_late {
-                return failed(readonly(&reason), false);
+                return not_sent(&reason);
             }
             tokio::time::sleep(FAILOVER_POLL_INTERVAL).await;
         }

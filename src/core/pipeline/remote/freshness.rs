@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use super::call::{PrimaryCall, ReadIndex, parse_response};
+use super::call::{GetReadIndex, PrimaryCall as _, ReadIndex, Replied};
 use super::forwarder::PrimaryForwarder;
 use super::sites::Sites;
 use crate::access::token::TokenStore;
 use crate::base::{LoopService, NodeContext, RequestError, Rounds, keys, prove_sync};
 use crate::node::lifecycle::Lifecycle;
 use crate::pipeline::prepare::path_rules::is_operational;
-use crate::set::{Offer, SyncGate, Urgency};
+use crate::set::{Call as _, Offer, SyncGate, Urgency};
 use coffer_sdk::{EngineError, Request};
 use coffer_state_machine::SyncState;
 use coffer_types::limits::FAILOVER_WAIT_MAX;
@@ -88,16 +88,17 @@ impl Freshness {
 
     async fn request_read_index(&self, urgency: Urgency) -> RoundResult {
         let unreachable = |_| "it is unreachable";
-        let parse = |response| parse_response::<ReadIndex>(response).ok_or("it runs an earlier version");
-        let (response, group) = self.primary.send_reading_group(PrimaryCall::ReadIndex.encode(), urgency).await.map_err(unreachable)?;
-        let index = parse(&response)?;
+        let call = GetReadIndex {};
+        let (response, group) =
+            self.primary.send_reading_group(call.encode(), GetReadIndex::DELIVERY, urgency).await.map_err(unreachable)?;
+        let Replied { reply: index, position, .. } = GetReadIndex::decode_reply(response).map_err(unreachable)?;
         self.sites.commits_entities.store(index.commits_entities, Ordering::Relaxed);
         if index.primacy.is_none_or(|primacy| primacy.holds_in(group.as_ref())) {
-            return Ok((index.generation, response.position));
+            return Ok((index.generation, position));
         }
         // The group may have changed between the two reads. The primary reads it this time.
-        let repeated = self.primary.call(&PrimaryCall::ReadIndex).await.map_err(unreachable)?;
-        Ok((parse(&repeated)?.generation, repeated.position))
+        let repeated = self.primary.call(&call).await.map_err(unreachable)?;
+        Ok((repeated.reply.generation, repeated.position))
     }
 
     /// On the primary: confirms that its position covers all acknowledged writes, or leaves the read of the group to the secondary.

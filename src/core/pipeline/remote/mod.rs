@@ -22,7 +22,7 @@ mod revocations;
 mod service;
 mod sites;
 
-pub use call::{EntityId, PasscodeResult, PasscodeUse, PrimaryCall, parse_response};
+pub use call::{EntityId, PasscodeResult, PasscodeUse, PrimaryCall, ReceivedCall};
 pub use catch_up::CatchUpTime;
 pub use client_index::ClientIndexes;
 pub use forwarder::PrimaryForwarder;

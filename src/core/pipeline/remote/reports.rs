@@ -8,17 +8,18 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use super::call::{ClusterReport, PrimaryCall};
+use super::call::ClusterReport;
 use super::forwarder::PrimaryForwarder;
 use crate::base::cluster_identity::ClusterIdentity;
 use crate::base::{ErrorStatus, LoopService, NodeContext, RequestError};
 use crate::jobs::{JobKind, JobSpec, JobStore, ProgressCounter, ReportPublisher};
 use crate::mounts::{MountSchedule, MountTable, MountedEngine};
+use crate::set::CallError;
 use coffer_sdk::EngineError;
 use coffer_types::Scope;
 use coffer_types::limits::REPORT_BYTES_MAX;
 
-/// Delay after the primary rejects a report: it may run an earlier version, which has to be upgraded first.
+/// Delay after the primary rejects a report.
 const REJECTED_DELAY: Duration = Duration::from_secs(300);
 
 /// Delay between two parts of a report, so that requests are served first.
@@ -33,6 +34,8 @@ enum ReportState {
     HasMore,
     /// The primary accepts no writes, or this cluster doesn't receive them.
     Postponed,
+    /// The primary rejects the report, for this reason.
+    Rejected(String),
 }
 
 /// Publishes and merges reports.
@@ -56,13 +59,13 @@ async fn run(reporter: Arc<Reporter>, jobs: Arc<JobStore>) {
             match begin_report(&reporter, &jobs, &mounted).await {
                 Ok(ReportState::Complete) => schedule.suspend(&mounted.mount.id, None),
                 Ok(ReportState::HasMore | ReportState::Postponed) => {}
-                // Logged elsewhere. A primary that returns accepts writes only after a while.
-                Err(error @ (RequestError::UpstreamUnreachable { .. } | RequestError::Upstream { status: 500.., .. })) => {
-                    tracing::debug!(%error, path, "report of a mount waits for the primary")
-                }
-                Err(error @ RequestError::Upstream { .. }) => {
-                    tracing::warn!(%error, path, "primary rejects the report of a mount: it may run an earlier version");
+                Ok(ReportState::Rejected(reason)) => {
+                    tracing::warn!(reason, path, "primary rejects the report of a mount");
                     schedule.postpone(&mounted.mount.id, REJECTED_DELAY);
+                }
+                // Logged elsewhere. A primary that returns accepts writes only after a while.
+                Err(error @ RequestError::UpstreamUnreachable { .. }) => {
+                    tracing::debug!(%error, path, "report of a mount waits for the primary")
                 }
                 Err(error) => tracing::warn!(%error, path, "report of a mount failed and is retried"),
             }
@@ -91,6 +94,7 @@ impl ReportPublisher for Reporter {
                 Ok(ReportState::Complete) => break,
                 Ok(ReportState::HasMore) => progress.advance(INLINE_PARTS_MAX),
                 Ok(ReportState::Postponed) => return Err(EngineError::Unavailable("the report waits for the primary".to_owned())),
+                Ok(ReportState::Rejected(reason)) => return Err(EngineError::Unavailable(reason)),
                 Err(error) => return Err(EngineError::Unavailable((self.error_status)(&error).1.join("; "))),
             }
         }
@@ -128,21 +132,24 @@ impl Reporter {
             let message = ClusterReport { mount: mount.id.to_string(), cluster, report };
             if !is_replica {
                 self.merge_report(&message, mount.scope).await?;
-            } else if !self.send_report(message).await? {
-                return Ok(ReportState::Postponed);
+            } else if let Some(state) = self.send_report(&message).await? {
+                return Ok(state);
             }
             tokio::time::sleep(PART_DELAY).await;
         }
         Ok(ReportState::HasMore)
     }
 
-    /// Sends a report to the primary. Returns whether its write is replicated: before that, the engine would repeat the report.
-    async fn send_report(&self, message: ClusterReport) -> Result<bool, RequestError> {
-        let response = self.primary.call(&PrimaryCall::Report(message)).await?;
-        if response.status >= 400 {
-            return Err(RequestError::Upstream { status: response.status, errors: response.errors });
+    /// Sends a report to the primary. Returns `None` once its write is replicated: before that, the engine would repeat the report.
+    async fn send_report(&self, message: &ClusterReport) -> Result<Option<ReportState>, RequestError> {
+        match self.primary.call(message).await {
+            Ok(replied) => Ok((!self.primary.wait_until_replicated(replied.position).await).then_some(ReportState::Postponed)),
+            Err(CallError::NotSent(text) | CallError::Rejected(EngineError::Unavailable(text))) => {
+                Err(RequestError::UpstreamUnreachable { text, may_have_happened: false })
+            }
+            Err(CallError::Unknown(text)) => Err(RequestError::UpstreamUnreachable { text, may_have_happened: true }),
+            Err(CallError::Rejected(error)) => Ok(Some(ReportState::Rejected(error.to_string()))),
         }
-        Ok(self.primary.wait_until_replicated(response.position).await)
     }
 
     /// Passes a report to its mount in `scope`.
@@ -283,7 +290,7 @@ mod tests {
         answers(403);
         let mounted = mount(&secondary, "watch/");
         let refused = secondary.core.pipeline.reporter.publish_report(&mounted).await;
-        assert!(matches!(refused, Err(RequestError::Upstream { status: 403, .. })), "an earlier version knows no such path: {refused:?}");
+        assert!(matches!(refused, Ok(ReportState::Rejected(_))), "{refused:?}");
         answers(204);
         assert!(
             secondary.core.pipeline.reporter.publish_report(&mounted).await.is_err(),

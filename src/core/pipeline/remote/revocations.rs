@@ -2,7 +2,7 @@
 
 use tokio::time::timeout;
 
-use super::call::{AbsentSites, PrimaryCall, parse_response};
+use super::call::{AbsentSites, GetAbsentSites};
 use super::sites::{CURRENT_AGE_MAX, Sites};
 use crate::access::token::id;
 use crate::base::{SiteSet as _, portable};
@@ -56,7 +56,7 @@ impl Sites {
     /// A token's revocation is acknowledged once it is stored. Returns a warning that names the sites that don't receive it.
     pub async fn warn_of_absent_sites(&self) -> Option<String> {
         let AbsentSites { sites } = if self.context.store.role().is_secondary() {
-            parse_response(&timeout(CURRENT_AGE_MAX, self.primary.call(&PrimaryCall::AbsentSites)).await.ok()?.ok()?)?
+            timeout(CURRENT_AGE_MAX, self.primary.call(&GetAbsentSites {})).await.ok()?.ok()?.reply
         } else {
             self.absent_sites()
         };

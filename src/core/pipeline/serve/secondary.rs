@@ -3,13 +3,14 @@
 //! The primary trusts a secondary to authenticate clients, but not to have received every revocation: it checks the caller's token, and
 //! authorizes the requests itself. It runs shared writes only: its own tokens, leases and local mounts are not accessible.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::Pipeline;
 use crate::base::{Durability, Footprint, NodeState, RequestError, Response, WriteError};
 use crate::pipeline::admission::{Arrival, caller_id};
 use crate::pipeline::prepare::{ApprovalSource, DURABILITY_HEADER, RequestContext, RequestOrigin};
-use crate::pipeline::remote::{PrimaryCall, run_lease_operation};
+use crate::pipeline::remote::{PrimaryCall as _, ReceivedCall, run_lease_operation};
+use crate::pipeline::stages::Stages;
 use crate::set::{Offer, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_sdk::{Caller, ClientConnection, EngineError, FieldData, Request};
 use coffer_types::{ApiPath, RequestId, Scope};
@@ -26,7 +27,7 @@ fn approximate_size(value: &Value) -> usize {
 impl Pipeline {
     /// Runs a call or a shared write of a secondary. `None` if another node must run it.
     pub async fn serve_secondary(&self, secondary_id: &str, mut message: PrimaryWriteRequest) -> Option<PrimaryWriteResponse> {
-        let result = match PrimaryCall::decode(&mut message) {
+        let result = match ReceivedCall::decode(&mut message) {
             Some(Ok(call)) => Box::pin(self.serve_call(secondary_id, call, &message.caller(), message.offer)).await,
             Some(Err(_)) => Err(EngineError::Invalid(format!("invalid call of {}", message.path)).into()),
             None => self.serve_write(secondary_id, message).await,
@@ -42,7 +43,7 @@ impl Pipeline {
     async fn serve_call(
         &self,
         secondary_id: &str,
-        call: PrimaryCall,
+        call: ReceivedCall,
         caller: &Caller,
         mut offer: Offer,
     ) -> Result<PrimaryWriteResponse, RequestError> {
@@ -50,11 +51,11 @@ impl Pipeline {
             return Err(RequestError::NoActive);
         }
         let footprint = match call {
-            PrimaryCall::LeaseOperation(_) | PrimaryCall::AbsentSites | PrimaryCall::ReadIndex | PrimaryCall::Confirm(_) => None,
+            ReceivedCall::LeaseOperation(_) | ReceivedCall::AbsentSites(_) | ReceivedCall::ReadIndex(_) | ReceivedCall::Confirm(_) => None,
             _ => self.gate.footprint(Durability::Async).map_err(|_| RequestError::NoActive)?,
         };
-        // Every release waits for the record of its commit, and that copy is all that `async` asks for.
-        let has_own_copy = matches!(&call, PrimaryCall::Commit(writes) if !writes.needs_confirmation);
+        // A secondary waits for the record of its commit, and that copy is all that `async` asks for.
+        let has_own_copy = matches!(&call, ReceivedCall::Commit(writes) if !writes.needs_confirmation);
         let mut response = PrimaryWriteResponse::default();
         let result = Footprint::scope(footprint.clone(), self.run_call(secondary_id, call, caller, offer, &mut response.warnings)).await;
         response.position = self.context.store.positions().performance;
@@ -76,22 +77,25 @@ impl Pipeline {
     async fn run_call(
         &self,
         secondary_id: &str,
-        call: PrimaryCall,
+        call: ReceivedCall,
         caller: &Caller,
         offer: Offer,
         warnings: &mut Vec<String>,
     ) -> Result<Value, RequestError> {
+        let Stages { logins, mounts, .. } = &self.stages;
         Ok(match call {
-            PrimaryCall::Admit(login) => json!(self.stages.logins.admit_for_secondary(&login, caller).await?),
-            PrimaryCall::UsePasscodes(used) => json!(self.stages.logins.use_passcodes_of_secondary(&used).await?),
-            PrimaryCall::Report(report) => self.reporter.merge_report(&report, Scope::Shared).await.map(|()| Value::Null)?,
-            PrimaryCall::LeaseOperation(operation) => run_lease_operation(&self.context, &self.stages.mounts, &operation).await?.into(),
-            PrimaryCall::Commit(writes) => json!(self.sites.commit_for_secondary(secondary_id, writes).await?),
-            PrimaryCall::AbsentSites => json!(self.sites.absent_sites()),
-            PrimaryCall::ReadIndex => json!(self.freshness.read_index_for_secondary(offer).await?),
-            PrimaryCall::Confirm(delegation) => {
-                warnings.extend(self.gate.confirm_delegated(&delegation).await?);
-                Value::Null
+            ReceivedCall::Admit(call) => call.encode_reply(logins.admit_for_secondary(&call, caller).await?),
+            ReceivedCall::UsePasscodes(call) => call.encode_reply(logins.use_passcodes_of_secondary(&call).await?),
+            ReceivedCall::Report(call) => self.reporter.merge_report(&call, Scope::Shared).await.map(|()| call.encode_reply(()))?,
+            ReceivedCall::LeaseOperation(call) => call.encode_reply(run_lease_operation(&self.context, mounts, &call).await?),
+            ReceivedCall::Commit(mut call) => {
+                self.sites.commit_for_secondary(secondary_id, &mut call).await.map(|result| call.encode_reply(result))?
+            }
+            ReceivedCall::AbsentSites(call) => call.encode_reply(self.sites.absent_sites()),
+            ReceivedCall::ReadIndex(call) => call.encode_reply(self.freshness.read_index_for_secondary(offer).await?),
+            ReceivedCall::Confirm(call) => {
+                warnings.extend(self.gate.confirm_delegated(&call).await?);
+                call.encode_reply(())
             }
         })
     }

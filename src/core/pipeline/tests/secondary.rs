@@ -145,6 +145,20 @@ async fn a_secondary_that_cannot_confirm_its_write_asks_the_primary_or_fails() {
 }
 
 #[tokio::test]
+async fn only_an_idempotent_call_is_repeated_after_a_lost_response() {
+    let test = following().await;
+    let data = Some(coffer_types::object(json!({ "sites": ["eu"], "entity_id": "e" })));
+    *test.upstream.primary.lock() = Some(PrimaryWriteResponse { status: 200, data, ..PrimaryWriteResponse::default() });
+    test.upstream.loses_response.store(true, Ordering::Relaxed);
+    assert!(test.core.pipeline.sites.warn_of_absent_sites().await.unwrap().contains("eu"));
+
+    test.upstream.loses_response.store(true, Ordering::Relaxed);
+    let admitted = test.core.pipeline.stages.primary.call(&crate::access::identity::Login::default()).await;
+    assert!(matches!(admitted, Err(crate::set::CallError::Unknown(_))));
+    assert_eq!(test.upstream.requests.lock().len(), 3);
+}
+
+#[tokio::test]
 async fn a_secondary_sends_shared_writes_to_its_primary() {
     let test = following().await;
     let here = test.core.context().store.positions().performance;

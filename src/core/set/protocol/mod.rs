@@ -1,5 +1,6 @@
 //! Messages between nodes and sites, and the interfaces of their transport. The names of their fields are part of the wire format.
 
+mod call;
 mod client;
 mod nodes;
 mod notice;
@@ -10,6 +11,7 @@ mod status;
 mod switchover;
 mod upstream;
 
+pub use call::{Call, CallError, Delivery};
 pub use client::{Distance, PortCheckError, PrimaryClient};
 pub use nodes::UpstreamNodes;
 pub use notice::{FenceError, HistoryResponse, PromotionAck, PromotionNotice};

@@ -68,7 +68,7 @@ pub trait RequestServer: Send + Sync + 'static {
     async fn serve(&self, request: RawRequest) -> Option<RawResponse>;
 }
 
-/// The checks that a secondary offers to make itself while it waits, each of which saves a round trip. Earlier releases offer none.
+/// The checks that a secondary offers to make itself while it waits, each of which saves a round trip.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Offer {
     /// The secondary responds to its client only after it has confirmed a [`Delegation`].
@@ -153,7 +153,7 @@ impl PrimaryWriteRequest {
         }
     }
 
-    /// Demands `level`. It is part of the path, so that an earlier version rejects the write instead of ignoring the level.
+    /// Demands `level`. It travels as a part of the path.
     pub fn with_durability(self, level: Durability) -> Self {
         if level == Durability::Async { self } else { Self { path: format!("{DURABILITY_PREFIX}{level}/{}", self.path), ..self } }
     }

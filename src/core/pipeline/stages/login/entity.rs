@@ -13,7 +13,8 @@ use crate::access::identity::rows::log_alias_case;
 use crate::access::identity::{Login, ResolvedEntity, resolve};
 use crate::base::{DurabilityGate as _, Placement, RequestError};
 use crate::pipeline::prepare::{AuthorizedRequest, RequestContext, TargetHandler};
-use crate::pipeline::remote::{EntityId, PrimaryCall, parse_response};
+use crate::pipeline::remote::EntityId;
+use crate::set::CallError;
 use coffer_barrier::Txn;
 use coffer_rules::Action;
 use coffer_sdk::{AuthInfo, Caller, EngineError, Grant, Mount};
@@ -141,18 +142,19 @@ impl Logins {
             return Ok(self.identities.admit(txn, login, ctx.now).map_err(EngineError::from)?.into());
         }
         let no_entity = Ok(LoginEntity { resolved: None, is_new: false, needs_primary: true });
-        let response = match self.primary.call(&PrimaryCall::Admit(login.clone())).await {
-            Ok(response) => response,
+        let replied = match self.primary.call(login).await {
+            Ok(replied) => replied,
+            Err(CallError::Rejected(error)) => {
+                tracing::warn!(%error, "login without an entity: the primary created none");
+                return no_entity;
+            }
             Err(error) => {
                 tracing::debug!(%error, "failed to send the entity of a login to the primary");
                 return Ok(LoginEntity::without_shared_write(existing));
             }
         };
-        let Some(EntityId { entity_id }) = parse_response(&response) else {
-            tracing::warn!(status = response.status, "login without an entity: the primary created none, it may run an earlier version");
-            return no_entity;
-        };
-        self.primary.wait_until_replicated(response.position).await;
+        self.primary.wait_until_replicated(replied.position).await;
+        let EntityId { entity_id } = replied.reply;
         let Some(entity) = self.identities.entity(&entity_id)? else { return no_entity };
         if login.is_local {
             self.identities.link(txn, login, &entity_id, ctx.now);
@@ -173,12 +175,8 @@ impl Logins {
         let namespace = NamespaceId::in_suffix(&alias.id);
         let accessor = alias.mount_accessor.clone();
         let login = Login { namespace, accessor, ..Login::of_user(alias.name.clone()) };
-        let may_restart = true;
-        let response = self.primary.forward(PrimaryCall::Admit(login).encode().for_caller(caller), may_restart).await?;
-        if response.status >= 400 {
-            return Err(RequestError::Upstream { status: response.status, errors: response.errors });
-        }
-        match self.primary.wait_until_replicated(response.position).await {
+        let replied = self.primary.call_for(caller, &login).await?;
+        match self.primary.wait_until_replicated(replied.position).await {
             true => Ok(()),
             false => Err(EngineError::Unavailable(NOT_REPLICATED.to_owned()).into()),
         }

@@ -5,7 +5,7 @@
 use super::Logins;
 use crate::base::RequestError;
 use crate::pipeline::prepare::RequestContext;
-use crate::pipeline::remote::{PasscodeResult, PasscodeUse, PrimaryCall, parse_response};
+use crate::pipeline::remote::{PasscodeResult, PasscodeUse};
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
 
@@ -22,18 +22,13 @@ impl Logins {
         if passcodes.is_empty() {
             return Ok(());
         }
-        let call = PrimaryCall::UsePasscodes(PasscodeUse { request_id: ctx.request.id.to_string(), passcodes });
-        match self.primary.call(&call).await {
-            Ok(response) => match parse_response(&response).map(|result: PasscodeResult| result.used_before) {
-                Some(true) => Err(EngineError::Forbidden("code already used in another cluster; wait for the next code".to_owned()).into()),
-                Some(false) => Ok(()),
-                None => {
-                    tracing::warn!(status = response.status, "the primary did not record a passcode, it may run an earlier version");
-                    Ok(())
-                }
-            },
+        match self.primary.call(&PasscodeUse { request_id: ctx.request.id.to_string(), passcodes }).await {
+            Ok(replied) if replied.reply.used_before => {
+                Err(EngineError::Forbidden("code already used in another cluster; wait for the next code".to_owned()).into())
+            }
+            Ok(_) => Ok(()),
             Err(error) => {
-                tracing::warn!(%error, "the primary is unreachable, a passcode is valid once in each cluster");
+                tracing::warn!(%error, "the primary has not recorded a passcode, which is valid once in each cluster");
                 Ok(())
             }
         }
