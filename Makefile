@@ -96,10 +96,9 @@ transcripts: setup ## Record responses of Vault, and Coffer's where they differ,
 	TRANSCRIPTS_WRITE=$$(bash -c '. scripts/requirements.sh && command -v vault') unshare --net --map-root-user sh -c 'ip link set lo up && cargo test --offline --quiet --lib responses_are_those_of_another_server'
 	TRANSCRIPTS_WRITE=own cargo test --quiet --lib responses_are_those_of_another_server
 
-upgrade-test: setup ## Test rolling upgrades from 3a83311 (RELEASED=COMMIT), and with automatic failover from 73e40c8 and 17148a5
+upgrade-test: setup ## Test rolling upgrades from the previous release (RELEASED=COMMIT)
 	@scripts/build.sh
-	released=$$(scripts/released.sh $(RELEASED)) && COFFER_RELEASED=$$released scripts/test.sh --suite=release --test process upgrade:: $(ARGS)
-	released=$$(scripts/released.sh 17148a5) && COFFER_RELEASED_FAILOVER=$$released scripts/test.sh --suite=release --test process released_failover::alone::upgrade::
+	released=$$(scripts/released.sh $(RELEASED)) && COFFER_RELEASED=$$released scripts/test.sh --suite=release --test process release::released:: $(ARGS)
 
 fuzz: setup ## Fuzz the parsers (ARGS="300 hcl policy": seconds for each target, and the targets)
 	@scripts/fuzz.sh $(ARGS)
@@ -132,8 +131,8 @@ jepsen: setup ## Inject faults into real clusters and check their histories, as 
 	@scripts/build.sh --workspace --exclude coffer-fuzz --bins
 	@$(CARGO_TARGET_DIR)/debug/jepsen $(ARGS)
 
-trial: release ## Upgrade nine distant nodes from 73e40c8 under load, then break them for an hour, as root (ARGS="--minutes 10")
-	@released=$$(scripts/released.sh 73e40c8) && $(MAKE) jepsen ARGS="trial --from $$released --coffer $(CARGO_TARGET_DIR)/release/coffer $(ARGS)"
+trial: release ## Upgrade nine distant nodes from the previous release under load, then break them for an hour, as root (ARGS="--minutes 10")
+	@released=$$(scripts/released.sh) && $(MAKE) jepsen ARGS="trial --from $$released --coffer $(CARGO_TARGET_DIR)/release/coffer $(ARGS)"
 
 ##@ Measure and ship
 

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Builds the binary of an earlier release from git, unless it is cached, and prints its path.
+# Builds the binary of the previous release from git, unless it is cached, and prints its path.
 #
 #   scripts/released.sh [COMMIT]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 die() { printf 'released: %s\n' "$*" >&2; exit 1; }
 
-revision=${1:-3a83311}
+revision=${1:-1ca6827}
 commit=$(git rev-parse --verify --quiet "$revision^{commit}") || die "git has no commit $revision; in a shallow clone, run: git fetch --unshallow"
 home=${XDG_CACHE_HOME:-$HOME/.cache}/coffer/released
 program=$home/coffer-${commit:0:7}
@@ -19,7 +19,7 @@ trap 'rm -rf "$source"' EXIT
 git archive "$commit" | tar -x -m -C "$source"
 
 # Use today's build settings, so that the compiled dependencies are reused. Few tests run the release, so its own crates aren't optimized.
-[ ! -d "$source/.cargo" ] || cp .cargo/config.toml "$source/.cargo"
+cp .cargo/config.toml "$source/.cargo"
 profile='/^\[profile\.dev/,/^\[profile\.release/'
 {
   sed "$profile{/^\[profile\.release/!d;}" "$source/Cargo.toml"
@@ -28,21 +28,19 @@ profile='/^\[profile\.dev/,/^\[profile\.release/'
 mv "$source/Cargo.new" "$source/Cargo.toml"
 
 # Today's build script finds the compiled RocksDB, if its version is the same.
-[ ! -e "$source/src/storage/build.rs" ] || cp src/store/storage/build.rs "$source/src/storage"
+cp src/store/storage/build.rs "$(find "$source/src" -path '*/storage/build.rs')"
 
 # Enable today's features of the dependencies, so that their compiled crates are reused. The release keeps its own versions.
 features() { (cd "$1" && cargo tree --quiet --locked --prefix=none --edges=normal,no-proc-macro --format='{p} {f}' | sed 's/ (\*)//' | sort -u); }
-if [ -e "$source/src/types/Cargo.toml" ]; then
-  dependencies=$(awk '
-    NR == FNR { names[$1]; versions[$1 $2]; next }
-    ($1 $2 in versions || !($1 in names)) && $3 ~ /^[^(]/ {
-      gsub(",", "\", \"", $3)
-      printf "crate-%d = { package = \"%s\", version = \"=%s\", default-features = false, features = [\"%s\"] }\n", FNR, $1, substr($2, 2), $3
-    }' <(features "$source") <(features .))
-  mkdir "$source/src/features"
-  touch "$source/src/features/lib.rs"
-  printf '[package]\nname = "features"\nedition = "2024"\n[lib]\npath = "lib.rs"\n[dependencies]\n%s\n' "$dependencies" >"$source/src/features/Cargo.toml"
-fi
+dependencies=$(awk '
+  NR == FNR { names[$1]; versions[$1 $2]; next }
+  ($1 $2 in versions || !($1 in names)) && $3 ~ /^[^(]/ {
+    gsub(",", "\", \"", $3)
+    printf "crate-%d = { package = \"%s\", version = \"=%s\", default-features = false, features = [\"%s\"] }\n", FNR, $1, substr($2, 2), $3
+  }' <(features "$source") <(features .))
+mkdir "$source/src/features"
+touch "$source/src/features/lib.rs"
+printf '[package]\nname = "features"\nedition = "2024"\n[lib]\npath = "lib.rs"\n[dependencies]\n%s\n' "$dependencies" >"$source/src/features/Cargo.toml"
 
 # With a wrapper, Cargo keeps the release's own crates apart from today's, which have the same names and versions.
 build=${CARGO_TARGET_DIR:-${home%/released}/target}

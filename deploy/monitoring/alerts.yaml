@@ -262,3 +262,10 @@ groups:
         annotations:
           summary: "The default issuer of a PKI mount at {{ $labels.site }} expires within 30 days"
           runbook: docs/runbooks/findings.md#issuer_expires
+      - alert: CofferUpgradeUnfinished
+        expr: max by (set, site, node) (coffer_health_finding{finding="upgrade_unfinished"}) == 1
+        for: 24h
+        labels: { severity: warning }
+        annotations:
+          summary: "All nodes are upgraded, and the previous release can still start and join"
+          runbook: docs/runbooks/findings.md#upgrade_unfinished

@@ -19,7 +19,7 @@ pub struct RawRequest {
     /// The client's address, as the first node saw it.
     #[prost(string, tag = "5")]
     pub remote: ::prost::alloc::string::String,
-    /// The client's TLS certificate and the others that it sent, in DER. Older nodes neither send nor read them.
+    /// The client's TLS certificate and the others that it sent, in DER.
     #[prost(bytes = "bytes", repeated, tag = "6")]
     pub certificates: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
@@ -209,7 +209,7 @@ pub mod forward_client {
                 .insert(GrpcMethod::new("coffer.cluster.v1.Forward", "ToActive"));
             self.inner.unary(req, path, codec).await
         }
-        /// Forwards a request about the node's own seal. Older nodes return UNIMPLEMENTED.
+        /// Forwards a request about the node's own seal.
         pub async fn to_node(
             &mut self,
             request: impl tonic::IntoRequest<super::RawRequest>,
@@ -231,7 +231,7 @@ pub mod forward_client {
                 .insert(GrpcMethod::new("coffer.cluster.v1.Forward", "ToNode"));
             self.inner.unary(req, path, codec).await
         }
-        /// Tests an audit device before it is enabled for all nodes. Older nodes return UNIMPLEMENTED.
+        /// Tests an audit device before it is enabled for all nodes.
         pub async fn try_audit(
             &mut self,
             request: impl tonic::IntoRequest<super::TryAuditRequest>,
@@ -253,7 +253,7 @@ pub mod forward_client {
                 .insert(GrpcMethod::new("coffer.cluster.v1.Forward", "TryAudit"));
             self.inner.unary(req, path, codec).await
         }
-        /// Checks that the node has the binaries of plugins. Older nodes return UNIMPLEMENTED.
+        /// Checks that the node has the binaries of plugins.
         pub async fn check_plugins(
             &mut self,
             request: impl tonic::IntoRequest<super::CheckPluginsRequest>,
@@ -278,7 +278,7 @@ pub mod forward_client {
                 .insert(GrpcMethod::new("coffer.cluster.v1.Forward", "CheckPlugins"));
             self.inner.unary(req, path, codec).await
         }
-        /// Uses a managed key on the node. Older nodes return UNIMPLEMENTED.
+        /// Uses a managed key on the node.
         pub async fn test_managed_key(
             &mut self,
             request: impl tonic::IntoRequest<super::TestManagedKeyRequest>,
@@ -324,17 +324,17 @@ pub mod forward_server {
             &self,
             request: tonic::Request<super::RawRequest>,
         ) -> std::result::Result<tonic::Response<super::RawResponse>, tonic::Status>;
-        /// Forwards a request about the node's own seal. Older nodes return UNIMPLEMENTED.
+        /// Forwards a request about the node's own seal.
         async fn to_node(
             &self,
             request: tonic::Request<super::RawRequest>,
         ) -> std::result::Result<tonic::Response<super::RawResponse>, tonic::Status>;
-        /// Tests an audit device before it is enabled for all nodes. Older nodes return UNIMPLEMENTED.
+        /// Tests an audit device before it is enabled for all nodes.
         async fn try_audit(
             &self,
             request: tonic::Request<super::TryAuditRequest>,
         ) -> std::result::Result<tonic::Response<super::TryAuditReply>, tonic::Status>;
-        /// Checks that the node has the binaries of plugins. Older nodes return UNIMPLEMENTED.
+        /// Checks that the node has the binaries of plugins.
         async fn check_plugins(
             &self,
             request: tonic::Request<super::CheckPluginsRequest>,
@@ -342,7 +342,7 @@ pub mod forward_server {
             tonic::Response<super::CheckPluginsReply>,
             tonic::Status,
         >;
-        /// Uses a managed key on the node. Older nodes return UNIMPLEMENTED.
+        /// Uses a managed key on the node.
         async fn test_managed_key(
             &self,
             request: tonic::Request<super::TestManagedKeyRequest>,

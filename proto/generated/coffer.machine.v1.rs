@@ -192,7 +192,7 @@ pub struct Repair {
     /// The replication set; empty in older entries.
     #[prost(string, tag = "4")]
     pub set: ::prost::alloc::string::String,
-    /// Commit time of the last record at `done`; 0 if it is unknown. Older nodes ignore it, and report a larger lag.
+    /// Commit time of the last record at `done`; 0 if it is unknown.
     #[prost(uint64, tag = "5")]
     pub at_ms: u64,
 }

@@ -28,7 +28,7 @@ pub mod call_request {
         Reach = 4,
         Ping = 5,
         Announce = 6,
-        /// The leader returns how far a follower must have applied the log to serve a read. Older nodes return INVALID_ARGUMENT.
+        /// The leader returns how far a follower must have applied the log to serve a read.
         ReadIndex = 7,
         /// A follower returns whether its last vote is for the sender.
         ConfirmLeader = 8,
@@ -228,7 +228,7 @@ pub mod raft_client {
             req.extensions_mut().insert(GrpcMethod::new("coffer.raft.v1.Raft", "Call"));
             self.inner.unary(req, path, codec).await
         }
-        /// As `Call`, for frequent messages; answers come back in order. Older nodes return UNIMPLEMENTED.
+        /// As `Call`, for frequent messages; answers come back in order.
         pub async fn calls(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::CallRequest>,
@@ -326,7 +326,7 @@ pub mod raft_server {
             >
             + std::marker::Send
             + 'static;
-        /// As `Call`, for frequent messages; answers come back in order. Older nodes return UNIMPLEMENTED.
+        /// As `Call`, for frequent messages; answers come back in order.
         async fn calls(
             &self,
             request: tonic::Request<tonic::Streaming<super::CallRequest>>,

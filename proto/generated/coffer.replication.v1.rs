@@ -30,10 +30,10 @@ pub mod from_secondary {
         pub api_addr: ::prost::alloc::string::String,
         #[prost(string, tag = "5")]
         pub cluster_addr: ::prost::alloc::string::String,
-        /// Whether the secondary supports filters. Older nodes send false.
+        /// Always true.
         #[prost(bool, tag = "6")]
         pub has_filters: bool,
-        /// The secondary's addresses, certificate authority and last paths filter, as JSON. Older nodes send none.
+        /// The secondary's addresses, certificate authority and last paths filter, as JSON.
         #[prost(bytes = "bytes", tag = "7")]
         pub site: ::prost::bytes::Bytes,
     }
@@ -44,13 +44,13 @@ pub mod from_secondary {
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct ComparePages {
-        /// Concatenated sums of all pages, 32 bytes each. With a `round`: 16 hashes of 16 bytes for each range.
+        /// 16 hashes of 16 bytes for each range.
         #[prost(bytes = "bytes", tag = "1")]
         pub sums: ::prost::bytes::Bytes,
         /// Scope of the rows; 0 for shared ones. Only DR secondaries compare others.
         #[prost(uint32, tag = "2")]
         pub scope: u32,
-        /// Number of the request, from 1, if ranges are compared.
+        /// Number of the request, from 1.
         #[prost(uint32, tag = "3")]
         pub round: u32,
         /// The first page of each range.
@@ -71,15 +71,12 @@ pub mod from_secondary {
     pub struct Heartbeat {
         #[prost(uint64, tag = "1")]
         pub sent_ms: u64,
-        /// State of the secondary's audit devices. Older nodes do not send it.
+        /// State of the secondary's audit devices.
         #[prost(message, optional, tag = "2")]
         pub audit: ::core::option::Option<super::AuditReport>,
-        /// Number of writes that the primary lacks and that wait for an operator of the secondary. Older nodes send 0.
+        /// Number of writes that the primary lacks and that wait for an operator of the secondary.
         #[prost(uint64, tag = "3")]
         pub diverged_writes: u64,
-        /// Features that the secondary supports and that change shared rows. Older nodes send none.
-        #[prost(string, repeated, tag = "4")]
-        pub features: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     }
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Kind {
@@ -108,7 +105,7 @@ pub mod from_primary {
         pub generation: u64,
         #[prost(message, optional, tag = "2")]
         pub position: ::core::option::Option<super::Position>,
-        /// The primary's timelines, as JSON. Older nodes send none.
+        /// The primary's timelines, as JSON.
         #[prost(bytes = "bytes", tag = "3")]
         pub timelines: ::prost::bytes::Bytes,
     }
@@ -120,19 +117,19 @@ pub mod from_primary {
         pub generation: u64,
         #[prost(message, optional, tag = "3")]
         pub snapshot: ::core::option::Option<super::Position>,
-        /// The promotions that the primary knows, as JSON. Older nodes send none.
+        /// The promotions that the primary knows, as JSON.
         #[prost(bytes = "bytes", tag = "4")]
         pub promotions: ::prost::bytes::Bytes,
         /// For DR secondaries: the encoded `coffer.machine.v1.DrState` of the snapshot.
         #[prost(bytes = "bytes", tag = "5")]
         pub state: ::prost::bytes::Bytes,
-        /// Whether the primary compares ranges of pages. Older nodes send false.
+        /// Always true.
         #[prost(bool, tag = "6")]
         pub compares_ranges: bool,
-        /// The oldest position that `History` returns. Older nodes send 0.
+        /// The oldest position that `History` returns.
         #[prost(uint64, tag = "7")]
         pub history_start: u64,
-        /// The primary's timelines, as JSON. Older nodes send none.
+        /// The primary's timelines, as JSON.
         #[prost(bytes = "bytes", tag = "8")]
         pub timelines: ::prost::bytes::Bytes,
     }
@@ -195,10 +192,10 @@ pub mod from_primary {
         pub api_addr: ::prost::alloc::string::String,
         #[prost(string, tag = "7")]
         pub cluster_addr: ::prost::alloc::string::String,
-        /// An audit device for the secondary to test. Older nodes ignore it and respond without an `AuditReport`.
+        /// An audit device for the secondary to test.
         #[prost(message, optional, tag = "8")]
         pub trial: ::core::option::Option<super::AuditTrial>,
-        /// Whether the sender was demoted or replaced. Older nodes send false.
+        /// Whether the sender was demoted or replaced.
         #[prost(bool, tag = "9")]
         pub is_demoted: bool,
         /// The secondary's filter as JSON; empty if it gets all shared rows.
@@ -276,7 +273,7 @@ pub struct Write {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BootstrapRequest {
-    /// Features that the secondary's release supports. Earlier releases send none.
+    /// Names that identify the release of the secondary.
     #[prost(string, repeated, tag = "2")]
     pub features: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -499,7 +496,7 @@ pub struct HistoryReply {
     /// Positions of the requested records that are kept.
     #[prost(message, repeated, tag = "3")]
     pub positions: ::prost::alloc::vec::Vec<Position>,
-    /// Whether these are positions of the DR log. Older nodes return the shared log to DR secondaries too.
+    /// Whether these are positions of the DR log.
     #[prost(bool, tag = "4")]
     pub is_dr: bool,
 }
@@ -693,7 +690,7 @@ pub mod replication_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Notifies a primary of a later generation: it accepts no more shared writes. Older nodes return UNIMPLEMENTED.
+        /// Notifies a primary of a later generation: it accepts no more shared writes.
         pub async fn fence(
             &mut self,
             request: impl tonic::IntoRequest<super::FenceRequest>,
@@ -715,7 +712,7 @@ pub mod replication_client {
                 .insert(GrpcMethod::new("coffer.replication.v1.Replication", "Fence"));
             self.inner.unary(req, path, codec).await
         }
-        /// Returns positions of the log that the caller follows, to find where its own history diverged. Older nodes return UNIMPLEMENTED.
+        /// Returns positions of the log that the caller follows, to find where its own history diverged.
         pub async fn history(
             &mut self,
             request: impl tonic::IntoRequest<super::HistoryRequest>,
@@ -737,7 +734,7 @@ pub mod replication_client {
                 .insert(GrpcMethod::new("coffer.replication.v1.Replication", "History"));
             self.inner.unary(req, path, codec).await
         }
-        /// Exchanges what two members of a set know about its primary. Any member serves it. Older nodes return UNIMPLEMENTED.
+        /// Exchanges what two members of a set know about its primary. Any member serves it.
         pub async fn discover(
             &mut self,
             request: impl tonic::IntoRequest<super::SiteState>,
@@ -806,17 +803,17 @@ pub mod replication_server {
             tonic::Response<super::WhoIsActiveReply>,
             tonic::Status,
         >;
-        /// Notifies a primary of a later generation: it accepts no more shared writes. Older nodes return UNIMPLEMENTED.
+        /// Notifies a primary of a later generation: it accepts no more shared writes.
         async fn fence(
             &self,
             request: tonic::Request<super::FenceRequest>,
         ) -> std::result::Result<tonic::Response<super::FenceReply>, tonic::Status>;
-        /// Returns positions of the log that the caller follows, to find where its own history diverged. Older nodes return UNIMPLEMENTED.
+        /// Returns positions of the log that the caller follows, to find where its own history diverged.
         async fn history(
             &self,
             request: tonic::Request<super::HistoryRequest>,
         ) -> std::result::Result<tonic::Response<super::HistoryReply>, tonic::Status>;
-        /// Exchanges what two members of a set know about its primary. Any member serves it. Older nodes return UNIMPLEMENTED.
+        /// Exchanges what two members of a set know about its primary. Any member serves it.
         async fn discover(
             &self,
             request: tonic::Request<super::SiteState>,

@@ -60,6 +60,7 @@ use coffer_audit::AuditHealth;
 use coffer_barrier::Txn;
 use coffer_pool::Slot;
 use coffer_sdk::{EngineError, Request, Route};
+use coffer_types::release::Release;
 use coffer_types::{Secret, Timestamp, WalIndex};
 use mounts::{MountTable, RuntimeSettings};
 use node::health::{Health, HealthKind, LeaderStatus};
@@ -67,7 +68,7 @@ use node::lifecycle::Lifecycle;
 use node::seal::join::JoinHandler;
 use node::seal::{InitRows, Seal};
 use pipeline::Pipeline;
-use set::{FeatureUsage, FenceError, HistoryResponse, PromotionAck, PromotionNotice, Replication, SiteState};
+use set::{CallError, HistoryResponse, PromotionAck, PromotionNotice, Replication, SiteState};
 use snapshots::Snapshots;
 
 /// Services of one node, for the layers above.
@@ -83,7 +84,6 @@ pub struct Core {
     seal: Arc<Seal>,
     lifecycle: Arc<Lifecycle>,
     joins: Arc<JoinHandler>,
-    feature_usage: Arc<FeatureUsage>,
     replication: Arc<Replication>,
     dr_replication: Arc<Replication>,
     snapshots: Arc<Snapshots>,
@@ -260,10 +260,6 @@ impl Core {
     pub fn joins(&self) -> &Arc<JoinHandler> {
         &self.joins
     }
-    /// Returns the features in use that exclude earlier releases.
-    pub fn feature_usage(&self) -> &FeatureUsage {
-        &self.feature_usage
-    }
     /// Returns performance replication.
     pub fn replication(&self) -> &Arc<Replication> {
         &self.replication
@@ -320,8 +316,8 @@ impl SecondaryService for Core {
     async fn serve_call(&self, secondary_id: &str, call: PrimaryWriteRequest) -> Option<PrimaryWriteResponse> {
         self.pipeline.serve_secondary(secondary_id, call).await
     }
-    async fn bootstrap(&self, secondary_id: &str, features: &[&str]) -> Result<BootstrapPackage, String> {
-        self.replication.bootstrap(secondary_id, features).await
+    async fn bootstrap(&self, secondary_id: &str, release: Release) -> Result<BootstrapPackage, String> {
+        self.replication.bootstrap(secondary_id, release).await
     }
     fn is_in_service(&self) -> bool {
         self.replication.is_in_service()
@@ -336,13 +332,13 @@ impl SecondaryService for Core {
     fn configured_cluster_addrs(&self) -> Option<Vec<String>> {
         self.replication.configured_cluster_addrs()
     }
-    async fn fence(&self, secondary_id: &str, certificate: &str, notice: PromotionNotice) -> Result<PromotionAck, FenceError> {
+    async fn fence(&self, secondary_id: &str, certificate: &str, notice: PromotionNotice) -> Result<PromotionAck, CallError> {
         self.replication.fence(secondary_id, certificate, notice).await
     }
     fn knows_certificate(&self, id: &str, certificate: &str) -> bool {
         self.replication.knows_certificate(id, certificate)
     }
-    async fn discover(&self, id: &str, certificate: &str, state: SiteState) -> Result<SiteState, FenceError> {
+    async fn discover(&self, id: &str, certificate: &str, state: SiteState) -> Result<SiteState, CallError> {
         self.replication.discover(id, certificate, state).await
     }
     fn history(&self, wals: &[WalIndex]) -> Result<HistoryResponse, String> {

@@ -181,14 +181,6 @@ mod tests {
                 || core.pipeline.stages.history.config().max_bytes,
             ),
             case(
-                "feature usage",
-                |txn, n| {
-                    let row = NamespaceRow { id: NamespaceId::new("b"), deletion_protection: n == 2, ..NamespaceRow::default() };
-                    txn.put_json(keys::namespace("b"), &row);
-                },
-                || core.feature_usage.in_use().unwrap(),
-            ),
-            case(
                 "password policies",
                 |txn, n| {
                     let text = format!("length = 8\nrule \"charset\" {{ charset = \"{n}\" }}");

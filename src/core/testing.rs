@@ -17,7 +17,7 @@ use crate::node::identity::NodeIdentity;
 use crate::node::seal::join::{JoinClient, JoinTarget};
 use crate::node::seal::{InitRequest, UnsealRequest, UnsealerSet};
 use crate::set::{
-    FenceError, ForwardError, HistoryResponse, PortCheckError, PrimaryClient, PrimaryWriteRequest, PrimaryWriteResponse, PromotionAck,
+    CallError, ForwardError, HistoryResponse, MemberClient, PortCheckError, PrimaryWriteRequest, PrimaryWriteResponse, PromotionAck,
     PromotionNotice, RawRequest, RawResponse, SiteState, Upstream,
 };
 use crate::snapshots::auto::{Bucket, ObjectStorage, SnapshotFile};
@@ -33,7 +33,7 @@ use coffer_shipping::link::{Duplex, FromPrimary, FromSecondary, Link, LinkError}
 use coffer_shipping::{Feed, ReplicationHandle, RetentionPolicy, StreamDeps};
 use coffer_state_machine::{ApplyOutcome, Command, ReplicationRole, WalLog};
 use coffer_storage::{MemStore, StateStore};
-use coffer_types::{ApiPath, Clock, Generation, RequestId, Secret, Timestamp, WalIndex};
+use coffer_types::{ApiPath, Clock, RequestId, Secret, Timestamp, WalIndex};
 
 /// A clock that only advances manually.
 pub struct ManualClock(AtomicU64);
@@ -262,7 +262,7 @@ impl coffer_failover::VoterClient for NoPrimary {
 }
 
 #[async_trait]
-impl PrimaryClient for NoPrimary {
+impl MemberClient for NoPrimary {
     async fn check_addr(&self, _: &str, _: &coffer_crypto::cert::PeerCredentials) -> Result<(), String> {
         Err("there is no primary".to_owned())
     }
@@ -281,14 +281,20 @@ impl PrimaryClient for NoPrimary {
     async fn probe(&self, _: &str) -> Result<(), PortCheckError> {
         Err(PortCheckError::Unreachable("there is no primary".to_owned()))
     }
-    async fn fence(&self, _: &[String], _: &coffer_crypto::cert::PeerCredentials, _: &PromotionNotice) -> Result<PromotionAck, FenceError> {
-        Err(FenceError::Unreachable("there is no primary".to_owned()))
+    async fn fence(&self, _: &[String], _: &coffer_crypto::cert::PeerCredentials, _: &PromotionNotice) -> Result<PromotionAck, CallError> {
+        Err(CallError::NotSent("there is no primary".to_owned()))
     }
-    async fn history(&self, _: &[String], _: &coffer_crypto::cert::PeerCredentials, _: &[WalIndex]) -> Result<HistoryResponse, FenceError> {
-        Err(FenceError::Unreachable("there is no primary".to_owned()))
+    async fn history(&self, _: &[String], _: &coffer_crypto::cert::PeerCredentials, _: &[WalIndex]) -> Result<HistoryResponse, CallError> {
+        Err(CallError::NotSent("there is no primary".to_owned()))
     }
-    async fn discover(&self, _: &[String], _: &coffer_crypto::cert::PeerCredentials, _: &SiteState) -> Result<SiteState, FenceError> {
-        Err(FenceError::Unreachable("there is no primary".to_owned()))
+    async fn discover(
+        &self,
+        _: &[String],
+        _: &coffer_crypto::cert::PeerCredentials,
+        _: &SiteState,
+        _: crate::set::Delivery,
+    ) -> Result<SiteState, CallError> {
+        Err(CallError::NotSent("there is no primary".to_owned()))
     }
     async fn call(
         &self,
@@ -297,9 +303,6 @@ impl PrimaryClient for NoPrimary {
         _: PrimaryWriteRequest,
     ) -> Result<PrimaryWriteResponse, ForwardError> {
         Err(ForwardError::Unreachable("there is no DR primary".to_owned()))
-    }
-    async fn greet(&self, _: &[String], _: &coffer_crypto::cert::PeerCredentials, _: Generation) -> Result<(), String> {
-        Err("there is no primary".to_owned())
     }
 }
 
@@ -339,13 +342,13 @@ impl TestCore {
     }
 
     /// Like [`Self::new`], with another seed and primary.
-    pub async fn linked(kinds: &'static [&'static EngineKind], seed: u64, primary_client: Arc<dyn PrimaryClient>) -> Self {
-        Self::on(TestNode::seeded(seed), kinds, primary_client).await
+    pub async fn linked(kinds: &'static [&'static EngineKind], seed: u64, member_client: Arc<dyn MemberClient>) -> Self {
+        Self::on(TestNode::seeded(seed), kinds, member_client).await
     }
 
     /// Like [`Self::linked`], on an existing node.
-    pub async fn on(node: TestNode, kinds: &'static [&'static EngineKind], primary_client: Arc<dyn PrimaryClient>) -> Self {
-        Self::sealed_with(UnsealerSet::default(), node, kinds, primary_client).await
+    pub async fn on(node: TestNode, kinds: &'static [&'static EngineKind], member_client: Arc<dyn MemberClient>) -> Self {
+        Self::sealed_with(UnsealerSet::default(), node, kinds, member_client).await
     }
 
     /// Like [`Self::on`], with other unsealers.
@@ -353,7 +356,7 @@ impl TestCore {
         seals: UnsealerSet,
         node: TestNode,
         kinds: &'static [&'static EngineKind],
-        primary_client: Arc<dyn PrimaryClient>,
+        member_client: Arc<dyn MemberClient>,
     ) -> Self {
         let init = match seals.current.is_auto() {
             true => InitRequest { recovery_shares: Some(1), recovery_threshold: Some(1), ..InitRequest::default() },
@@ -371,7 +374,7 @@ impl TestCore {
             join_client: Arc::new(NoLeader),
             streams: unconnected_streams(&node, WalLog::Performance),
             dr: (unconnected_streams(&node, WalLog::Dr), watch::Sender::new(None)),
-            primary_client,
+            member_client,
             voter_client: Arc::new(NoPrimary),
             objects: Arc::new(NoObjects),
             primary_contact: watch::Sender::new(None),

@@ -145,7 +145,7 @@ impl Assembly {
             join_client,
             streams: streams.clone(),
             dr: (dr_streams.clone(), dr_contact),
-            primary_client: Arc::new(SiteClient { transport: sites.clone(), api: primary_api }),
+            member_client: Arc::new(SiteClient { transport: sites.clone(), api: primary_api }),
             voter_client: Arc::new(sites),
             objects,
             primary_contact: contact,

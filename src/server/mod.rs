@@ -17,7 +17,6 @@ mod data_folder;
 mod dev;
 mod dev_tls;
 mod diagnose;
-mod downgrade_guard;
 mod gauges;
 mod hardening;
 mod hsm;

@@ -10,6 +10,7 @@ use anyhow::Context as _;
 
 use super::addresses::{self, AdvertisedAddresses};
 use super::assembly::{Assembly, NodeDeps};
+use super::certificate_renewal;
 use super::config::{Config, Listener, Registration, StorageConfig};
 use super::data_folder::DataFolder;
 use super::gauges::Gauges;
@@ -19,7 +20,6 @@ use super::registration::{self, Registry};
 use super::replication::HttpPrimaryApi;
 use super::s3::S3;
 use super::tasks::Tasks;
-use super::{certificate_renewal, downgrade_guard};
 use crate::{cluster, core, http, raft};
 use coffer_config_file::SocketFile;
 use coffer_core::node::identity::NodeIdentity;
@@ -183,7 +183,6 @@ impl Node {
         let identities = tls.iter().flatten().cloned().collect();
         let renewal = certificate_renewal::run(core.clone(), folder.path().to_owned(), identities, lifecycle.stop_token());
         lifecycle.spawn("certificate renewal", renewal);
-        lifecycle.spawn("downgrade guard", downgrade_guard::run(core.clone(), raft_folder, lifecycle.stop_token()));
         #[cfg(feature = "chaos")]
         lifecycle.spawn("chaos", super::chaos::serve(folder.path().to_owned(), store.clone(), raft.clone(), lifecycle.stop_token()));
         if config.ui {

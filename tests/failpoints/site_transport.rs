@@ -10,14 +10,14 @@ use tokio::time::{Instant, sleep};
 
 use coffer_cluster::{Lane, NodeReport, PrimaryApi, SiteClient, SiteConnection, SiteDialer, SiteError, SiteTransport};
 use coffer_core::node::seal::join::JoinTarget;
-use coffer_core::set::{FenceError, HistoryResponse, PortCheckError, PrimaryClient, PromotionAck, PromotionNotice, SiteState};
+use coffer_core::set::{CallError, Delivery, HistoryResponse, MemberClient, PortCheckError, PromotionAck, PromotionNotice, SiteState};
 use coffer_core::{BootstrapPackage, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_crypto::cert::{ClusterCa, PeerCredentials, PeerId, SECONDARY_LIFE};
 use coffer_failover::{Envelope, Response};
 use coffer_shipping::link::{Duplex, FromPrimary, FromSecondary};
 use coffer_state_machine::WalLog;
 use coffer_types::{Clock, Secret, SystemClock, WalIndex};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 const ROUND_TRIP: Duration = Duration::from_millis(300);
 const NODES: [&str; 3] = ["a", "b", "c"];
@@ -30,12 +30,6 @@ enum Machine {
     Active,
     Standby,
     Off,
-}
-
-#[derive(Clone, Copy, Debug)]
-enum Delivery {
-    Idempotent,
-    AtMostOnce,
 }
 
 #[derive(Default)]
@@ -112,22 +106,22 @@ impl SiteConnection for Connection {
         Ok(SiteState { set: self.name.to_owned(), ..SiteState::default() })
     }
     async fn link(&self, _: WalLog) -> Result<Duplex<FromSecondary, FromPrimary>, SiteError> {
-        Err(SiteError::Unsupported)
+        unreachable!("these tests only exchange states")
     }
     async fn bootstrap(&self) -> Result<BootstrapPackage, SiteError> {
-        Err(SiteError::Unsupported)
+        unreachable!("these tests only exchange states")
     }
     async fn write(&self, _: &PrimaryWriteRequest) -> Result<PrimaryWriteResponse, SiteError> {
-        Err(SiteError::Unsupported)
+        unreachable!("these tests only exchange states")
     }
     async fn fence(&self, _: &PromotionNotice) -> Result<PromotionAck, SiteError> {
-        Err(SiteError::Unsupported)
+        unreachable!("these tests only exchange states")
     }
     async fn history(&self, _: &[WalIndex]) -> Result<HistoryResponse, SiteError> {
-        Err(SiteError::Unsupported)
+        unreachable!("these tests only exchange states")
     }
     async fn deliver(&self, _: &Envelope) -> Result<Response, SiteError> {
-        Err(SiteError::Unsupported)
+        unreachable!("these tests only exchange states")
     }
 }
 
@@ -156,15 +150,11 @@ impl Fixture {
     }
 
     /// Returns the node that has responded, and the time in round trips, rounded up.
-    async fn call(&self, addrs: &[&str], delivery: Delivery, work_secs: u64) -> (Result<String, FenceError>, u128) {
+    async fn call(&self, addrs: &[&str], delivery: Delivery, work_secs: u64) -> (Result<String, CallError>, u128) {
         let addrs = Vec::from_iter(addrs.iter().copied().map(str::to_owned));
-        let request = match delivery {
-            Delivery::Idempotent => Value::Null,
-            Delivery::AtMostOnce => json!({"tip": {"fence": 2}}),
-        };
-        let state: SiteState = serde_json::from_value(json!({"generation": work_secs, "request": request})).unwrap();
+        let state = SiteState { generation: work_secs, ..SiteState::default() };
         let began = Instant::now();
-        let call = self.client.discover(&addrs, &self.identity, &state);
+        let call = self.client.discover(&addrs, &self.identity, &state, delivery);
         (call.await.map(|state| state.set), began.elapsed().as_millis().div_ceil(ROUND_TRIP.as_millis()))
     }
 
@@ -253,7 +243,7 @@ async fn of_two_active_clusters_the_earlier_address_prevails() {
 async fn the_error_has_the_reason_for_each_address() {
     let fixture = Fixture::new([Off, Standby, Standby]);
     let (result, _) = fixture.call(&["a", "b", "c", "x"], Delivery::AtMostOnce, 0).await;
-    let Err(FenceError::Unreachable(reason)) = result else { panic!("{result:?}") };
+    let Err(CallError::NotSent(reason)) = result else { panic!("{result:?}") };
     assert_eq!(reason, "a: no response in time; b: not active; c: not active; x: no such host");
 }
 

@@ -19,7 +19,7 @@ use coffer::server::assembly::{Assembly, NodeDeps};
 use coffer::shipping::RetentionPolicy;
 use coffer::shipping::link::{Duplex, LinkError, StreamAcceptor};
 use coffer::state_machine::WalLog;
-use coffer::types::{Feature, NodeId, Secret, Ttl};
+use coffer::types::{NodeId, Secret, Ttl};
 use coffer::{core, http, raft, shipping};
 use futures::StreamExt;
 use jepsen::operators::testbed::SealConfig;
@@ -226,7 +226,9 @@ impl Services {
                 Some(rejection) => rejection,
             },
             Request::Bootstrap(proof) => match self.rejection(&proof) {
-                None => Reply::Package(Box::new(self.secondaries(proof.log()).bootstrap(&proof.id, Feature::NAMES).await)),
+                None => Reply::Package(Box::new(
+                    self.secondaries(proof.log()).bootstrap(&proof.id, coffer::types::release::Release::Current).await,
+                )),
                 Some(rejection) => rejection,
             },
             Request::History(proof, wals) => match self.rejection(&proof) {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use coffer::cluster::{Lane, NodeReport, SiteConnection, SiteDialer, SiteError};
-use coffer::core::set::{FenceError, HistoryResponse, PortCheckError, PromotionAck, PromotionNotice, SiteState};
+use coffer::core::set::{CallError, HistoryResponse, PortCheckError, PromotionAck, PromotionNotice, SiteState};
 use coffer::core::{BootstrapPackage, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer::crypto::cert::{PeerCredentials, PeerId};
 use coffer::failover::{Envelope, Response};
@@ -139,10 +139,11 @@ impl SimConnection {
     }
 }
 
-fn site_error(error: FenceError) -> SiteError {
+fn site_error(error: CallError) -> SiteError {
     match error {
-        FenceError::Refused(reason) => SiteError::Refused(reason),
-        error => SiteError::Unreachable(error.to_string()),
+        CallError::NotSent(reason) => SiteError::Unreachable(reason),
+        CallError::Unknown(reason) => SiteError::Unknown(reason),
+        CallError::Rejected(error) => SiteError::Refused(error.to_string()),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use coffer::cluster::NodeReport;
-use coffer::core::set::{FenceError, HistoryResponse, PromotionAck, PromotionNotice, SiteState};
+use coffer::core::set::{CallError, HistoryResponse, PromotionAck, PromotionNotice, SiteState};
 use coffer::core::{BootstrapPackage, PrimaryWriteRequest, PrimaryWriteResponse, RawRequest, RawResponse};
 use coffer::failover::{Envelope, Response};
 use coffer::raft::transport::RaftRpc;
@@ -105,8 +105,8 @@ pub enum Reply {
     /// Keys for a new secondary.
     Package(Box<Result<BootstrapPackage, String>>),
     /// Response to a promotion notice.
-    Heard(Result<PromotionAck, FenceError>),
-    Discovered(Result<SiteState, FenceError>),
+    Heard(Result<PromotionAck, CallError>),
+    Discovered(Result<SiteState, CallError>),
     Voter(Result<Response, String>),
     /// Positions of a primary's shared history.
     History(Result<HistoryResponse, String>),

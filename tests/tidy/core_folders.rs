@@ -24,21 +24,8 @@ const FOLDERS: &[(&str, &[&str])] = &[
 ];
 
 /// Modules of `core/set`. Each may import only those before it.
-const SET_LAYERS: &[&str] = &[
-    "dry_run",
-    "record",
-    "protocol",
-    "feature_usage",
-    "site",
-    "peers",
-    "gate",
-    "dr",
-    "filter",
-    "divergence",
-    "activation",
-    "controller",
-    "auto_failover",
-];
+const SET_LAYERS: &[&str] =
+    &["dry_run", "record", "protocol", "site", "peers", "gate", "dr", "filter", "divergence", "activation", "controller", "auto_failover"];
 
 /// Folders of `core/pipeline`. Each may import only those before it.
 const PIPELINE_LAYERS: &[&str] = &["prepare", "admission", "remote", "stages", "serve"];

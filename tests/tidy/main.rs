@@ -5,6 +5,7 @@ mod every_test_runs;
 mod fault_injection;
 mod layers;
 mod performance_page;
+mod releases;
 mod shared_target;
 mod suites;
 #[path = "../../proto/sum.rs"]

@@ -15,8 +15,8 @@ use crate::world::process;
 /// Applications work while machines and sites fail, with an undo, a drill and a replaced site. Fails if anything acknowledged is lost, if a
 /// read, renewal or login fails, or if a resource keeps growing.
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  jepsen trial --from \"$(scripts/released.sh 73e40c8)\"\n  \
-                        jepsen trial --from ./coffer-0.2.0 --coffer ./coffer --minutes 5 --applications 6")]
+#[command(after_help = "Examples:\n  jepsen trial --from \"$(scripts/released.sh)\"\n  \
+                        jepsen trial --from ./coffer-previous --coffer ./coffer --minutes 5 --applications 6")]
 pub struct TrialArgs {
     /// The program of an earlier release, with which the sites begin.
     #[arg(long, value_name = "PATH")]

@@ -37,6 +37,10 @@ impl Class {
         if name.ends_with(".lock") || name == "LOCK" || name.starts_with("LOG") || name.starts_with("OPTIONS") || name == "IDENTITY" {
             return None;
         }
+        // The downgrade guard has no data.
+        if text == "raft/log/0000000000000000.log" {
+            return None;
+        }
         Some(match () {
             () if text.contains("snapshot") => Self::Snapshot,
             () if text.starts_with("raft/log/") => Self::Log,

@@ -53,7 +53,7 @@ pub fn upgrade(set: &TrialSet, program: &Path) -> Result<(), String> {
         Some(node) => Err(format!("{} doesn't run {version}", node.name)),
         None => {
             set.report(&format!("all nodes run {version}"));
-            Ok(())
+            set.coffer(&["operator", "finish-upgrade"]).map(drop)
         }
     }
 }
@@ -78,7 +78,6 @@ pub fn undo(set: &TrialSet) -> Result<(), String> {
 
     let script = primary.must("auth/token/create", &json!({}))?["auth"].take();
     let [token, accessor] = ["client_token", "accessor"].map(|field| script[field].as_str().unwrap_or_default());
-    // The undo must not reach back before the upgrade, where the history lacks configurations.
     let lookup = primary.must("auth/token/lookup", &json!({ "token": token }))?;
     let issue_time = lookup["data"]["issue_time"].as_str().ok_or("the script's token has no issue time")?;
     let active = primary.await_active()?;

@@ -11,13 +11,13 @@ use crate::access::entity_epoch;
 use crate::access::identity::find_entity;
 use crate::access::lease::LeaseManager;
 use crate::access::lease::owners::OwnedLease;
-use crate::base::SystemHandler::AsyncHandler;
+use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{NodeContext, SystemApi, SystemEndpoint, WriteError, keys, portable};
 use crate::jobs::PagedScan;
 use coffer_barrier::Txn;
 use coffer_sdk::Operation::{List, Read, Update};
 use coffer_sdk::{Access, Call, CommitFailpoint, EngineError, Field, FieldType, Fields, PAGE_FIELDS, Reply};
-use coffer_types::{Feature, NamespaceId};
+use coffer_types::NamespaceId;
 
 type Endpoint = SystemEndpoint<LeaseOwnersApi>;
 
@@ -58,7 +58,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "leases/revoke-entity/:entity_id",
         &[Update],
         "Revokes all tokens and leases of an entity, in all clusters. The entity can log in again unless it is disabled.",
-        AsyncHandler(|api, call, txn| Box::pin(api.revoke_entity(call, txn))),
+        SyncHandler(|_, call, txn| LeaseOwnersApi::revoke_entity(call, txn)),
     )
     .fields(Fields::Typed(&[&[FORCE]]))
     .access(Access::Sudo)
@@ -160,7 +160,7 @@ impl LeaseOwnersApi {
         Ok(Reply::json(json!({ "owners": Vec::from_iter(owners) })))
     }
 
-    async fn revoke_entity(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+    fn revoke_entity(call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
         let id = call.captures.get("entity_id");
         if NamespaceId::in_suffix(id) != call.mount.namespace.id {
             return Err(EngineError::Invalid(format!("{id:?} is no id of this namespace")));
@@ -168,7 +168,6 @@ impl LeaseOwnersApi {
         if find_entity(txn, id)?.is_none() && call.data().flag("force")? != Some(true) {
             return Err(EngineError::Invalid(format!("there is no entity with the id {id:?}: use force for one that was deleted")));
         }
-        self.context.require_feature(Feature::BulkChanges).await?;
         for id in with_merged_ids(txn, id)? {
             entity_epoch::raise(txn, &id, call.now)?;
         }

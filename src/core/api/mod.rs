@@ -60,6 +60,7 @@ mod token;
 mod token_roles;
 mod tools;
 mod tune;
+mod upgrade;
 mod wrapping;
 
 pub use activity::ActivityApi;
@@ -107,4 +108,5 @@ pub use snapshot_auto::SnapshotAutoApi;
 pub use specs::{SpecsApi, route_base};
 pub use token::TokenApi;
 pub use tools::ToolsApi;
+pub use upgrade::UpgradeApi;
 pub use wrapping::WrappingApi;

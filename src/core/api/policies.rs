@@ -1,7 +1,6 @@
 //! `sys/policies/acl` and the older `sys/policy`: ACL policy API.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Instant;
 
 use base64::Engine as _;
@@ -11,13 +10,13 @@ use serde_json::{Map, json};
 use crate::access::policy::Policy;
 use crate::access::policy::builtin::{DEFAULT, DEFAULT_TEXT, RESPONSE_WRAPPING, ROOT};
 use crate::access::policy::cache::StoredPolicy;
-use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
-use crate::base::{NodeContext, SystemApi, SystemEndpoint, identity_keys, keys};
+use crate::base::SystemHandler::SyncHandler;
+use crate::base::{SystemApi, SystemEndpoint, identity_keys, keys};
 use crate::mounts;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, ReadScope, Reply};
-use coffer_types::{Feature, NamespaceId};
+use coffer_types::NamespaceId;
 
 type Endpoint = SystemEndpoint<PoliciesApi>;
 
@@ -37,7 +36,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "policies/acl/*name",
         &[Update],
         "Creates or updates an ACL policy.",
-        AsyncHandler(|api, call, txn| Box::pin(write(api, call, txn, false))),
+        SyncHandler(|_, call, txn| write(call, txn, false)),
     )
     .fields(Fields::Typed(&[&[TEXT]]))
     .id("policies-write-acl-policy"),
@@ -52,19 +51,14 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint::new("policy/*name", &[Read], "Returns an ACL policy.", SyncHandler(|_, call, txn| read(call, txn, "rules")))
         .reads(ReadScope::Transaction)
         .id("policies-read-acl-policy2"),
-    Endpoint::new(
-        "policy/*name",
-        &[Update],
-        "Creates or updates an ACL policy.",
-        AsyncHandler(|api, call, txn| Box::pin(write(api, call, txn, true))),
-    )
-    .fields(Fields::Typed(&[&[TEXT, RULES]]))
-    .id("policies-write-acl-policy2"),
+    Endpoint::new("policy/*name", &[Update], "Creates or updates an ACL policy.", SyncHandler(|_, call, txn| write(call, txn, true)))
+        .fields(Fields::Typed(&[&[TEXT, RULES]]))
+        .id("policies-write-acl-policy2"),
     Endpoint::new("policy/*name", &[Delete], "Deletes an ACL policy.", SyncHandler(delete)).critical().id("policies-delete-acl-policy2"),
 ];
 
 /// `sys/policies/acl`, `sys/policy`.
-pub struct PoliciesApi(pub Arc<NodeContext>);
+pub struct PoliciesApi;
 
 /// Returns the complete names of all stored policies: `team/app` is a policy, not a policy in a folder.
 fn stored_names(txn: &Txn, namespace: &NamespaceId) -> Result<Vec<String>, BarrierError> {
@@ -119,7 +113,7 @@ fn read(call: &Call<'_>, txn: &mut Txn, field: &str) -> Result<Reply, EngineErro
     Ok(Reply::data(data))
 }
 
-async fn write(api: &PoliciesApi, call: &Call<'_>, txn: &mut Txn, is_old: bool) -> Result<Reply, EngineError> {
+fn write(call: &Call<'_>, txn: &mut Txn, is_old: bool) -> Result<Reply, EngineError> {
     let rules = if is_old { call.data().text("rules")? } else { None };
     let (sent, name) = name_of(call)?;
     if name == ROOT || name == RESPONSE_WRAPPING {
@@ -138,10 +132,6 @@ async fn write(api: &PoliciesApi, call: &Call<'_>, txn: &mut Txn, is_old: bool) 
     let text = decoded(&text).unwrap_or(text);
     let policy = Policy::parse(&text).and_then(|policy| policy.check_control_groups().map(|()| policy));
     let policy = policy.map_err(|error| EngineError::invalid(format!("failed to parse policy: {error}")))?;
-    // An earlier version would grant the access without approval.
-    if policy.factors().next().is_some() {
-        api.0.require_feature(Feature::ControlGroups).await?;
-    }
     for group in missing_groups(&policy, &call.mount.namespace.id, txn)? {
         reply = reply.warn(format!("the group {group:?} of a control_group does not exist"));
     }

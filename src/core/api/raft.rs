@@ -9,14 +9,14 @@ use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{NodeContext, SystemApi, SystemEndpoint, keys};
 use crate::node::autopilot::{Autopilot, settings};
 use crate::node::seal::join::JoinHandler;
-use crate::set::FeatureUsage;
 use crate::set::dr::operation_token;
 use crate::snapshots::{LoadedSnapshots, RestoreOptions, Snapshots};
 use coffer_barrier::Txn;
 use coffer_raft::{Member, MembershipError, RaftStatus};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::{Access, Body, Call, EngineError, Field, FieldData, FieldType, Fields, Reply, WriteScope};
-use coffer_types::{Feature, NodeId, Secret, Ttl};
+use coffer_types::release::Release;
+use coffer_types::{NodeId, Secret, Ttl};
 
 /// `sys/storage/raft/`.
 pub struct RaftApi {
@@ -24,8 +24,6 @@ pub struct RaftApi {
     pub context: Arc<NodeContext>,
     /// Adds nodes to the cluster.
     pub joins: Arc<JoinHandler>,
-    /// Features that a joining node must support.
-    pub feature_usage: Arc<FeatureUsage>,
     /// Health of the nodes.
     pub autopilot: Arc<Autopilot>,
     /// Saves and restores snapshots.
@@ -47,7 +45,7 @@ const JOIN: Fields = Fields::Open(&[&[
     Field::new("answer", FieldType::Text, "Decrypted challenge, in base64. Required."),
     Field::new("cluster_addr", FieldType::Text, "Address of the node for other nodes, as HOST:PORT. Required."),
     Field::new("api_addr", FieldType::Text, "URL of the node for clients. Required."),
-    Field::new("features", FieldType::List, "Features of the node that a cluster may require."),
+    Field::new("features", FieldType::List, "Names that identify the release of the node."),
     Field::new("non_voter", FieldType::Flag, "Whether the node joins as a learner, which replicates data but doesn't vote.")
         .with_default("false"),
 ]]);
@@ -264,7 +262,6 @@ impl RaftApi {
     }
 
     async fn restore(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
-        // Paths instead of parameters, which an earlier version would ignore.
         let options = RestoreOptions { is_forced: call.route.pattern.contains("-force"), is_held: call.route.pattern.ends_with("/hold") };
         self.snapshots.restore(call.request.upload.as_ref(), options).await
     }
@@ -279,12 +276,7 @@ impl RaftApi {
 
     async fn admit(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
         let reported = call.data().texts("features")?.unwrap_or_default();
-        let supports = |feature: Feature| feature.is_among(&reported);
-        if let Some(feature) = self.feature_usage.unsupported(supports)?.first() {
-            return Err(EngineError::Invalid(format!(
-                "this cluster uses {feature}, which the joining node's release lacks: upgrade the node"
-            )));
-        }
+        self.context.admit_release("the joining node", Release::of(&reported))?;
         let name = text(call, "server_id")?;
         let member = Member { name: name.clone(), cluster_addr: text(call, "cluster_addr")?, api_addr: text(call, "api_addr")? };
         let is_voter = call.data().flag("non_voter")? != Some(true);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
-use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
+use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, keys};
 use crate::snapshots::auto::{AutoSnapshots, CREDENTIALS, FIELDS, Owner};
 use coffer_barrier::Txn;
@@ -39,7 +39,7 @@ static ENDPOINTS: &[Endpoint] = &[
         CONFIG,
         &[Update],
         "Configures automated snapshots, which are saved at an interval.",
-        AsyncHandler(|api, call, txn| Box::pin(configure(api, Owner::Cluster, call, txn))),
+        SyncHandler(|api, call, txn| configure(api, Owner::Cluster, call, txn)),
     )
     .fields(Fields::Typed(&[FIELDS, CREDENTIALS]))
     .access(Access::Sudo)
@@ -70,7 +70,7 @@ static ENDPOINTS: &[Endpoint] = &[
         SET_CONFIG,
         &[Update],
         "Configures automated snapshots of the set, which its primary saves. Credentials are refused: each site has its own.",
-        AsyncHandler(|api, call, txn| Box::pin(configure(api, Owner::Set, call, txn))),
+        SyncHandler(|api, call, txn| configure(api, Owner::Set, call, txn)),
     )
     .fields(Fields::Typed(&[FIELDS, CREDENTIALS]))
     .access(Access::Sudo)
@@ -132,8 +132,8 @@ fn reply(data: Option<Map<String, Value>>) -> Reply {
     data.map_or_else(Reply::not_found, Reply::data)
 }
 
-async fn configure(api: &SnapshotAutoApi, owner: Owner, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-    api.0.configure(txn, owner, name(call), call.data()).await?;
+fn configure(api: &SnapshotAutoApi, owner: Owner, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+    api.0.configure(txn, owner, name(call), call.data())?;
     Ok(Reply::empty())
 }
 

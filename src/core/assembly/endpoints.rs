@@ -37,14 +37,14 @@ impl Services {
                 trials: self.audit_trials.clone(),
                 plugin_directory: self.options.plugins.directory.clone(),
             }),
-            Arc::new(api::PoliciesApi(self.context.clone())),
+            Arc::new(api::PoliciesApi),
             Arc::new(api::ControlGroupApi { context: self.context.clone(), tokens: self.tokens.clone() }),
             Arc::new(api::PasswordPoliciesApi(self.mounts.passwords().clone())),
             Arc::new(api::LockedUsersApi(self.mounts.clone())),
             Arc::new(api::ManagedKeysApi { context: self.context.clone(), mounts: self.mounts.clone(), upstream: self.upstream.clone() }),
             Arc::new(api::CountersApi),
             Arc::new(api::ActivityApi { log: self.tokens.activity().clone(), mounts: self.mounts.clone() }),
-            Arc::new(api::QuotasApi { quotas: self.quotas.clone(), mounts: self.mounts.clone(), context: self.context.clone() }),
+            Arc::new(api::QuotasApi { quotas: self.quotas.clone(), mounts: self.mounts.clone() }),
             Arc::new(api::CapabilitiesApi::new(self.tokens.clone(), self.policies.clone(), self.identities.clone())),
             Arc::new(api::LeasesApi::new(self.leases.clone(), self.jobs.clone())),
             Arc::new(api::LeaseOwnersApi { context: self.context.clone(), leases: self.leases.clone() }),
@@ -65,10 +65,10 @@ impl Services {
             Arc::new(api::HaApi { context: self.context.clone(), lifecycle: self.lifecycle.clone(), reporter: health_reporter.clone() }),
             Arc::new(api::HealthApi { reporter: health_reporter, replication: self.replication.clone() }),
             Arc::new(api::HoldApi { context: self.context.clone(), mounts: self.mounts.clone(), changed: AtomicU64::new(0) }),
+            Arc::new(api::UpgradeApi(self.context.clone())),
             Arc::new(api::RaftApi {
                 context: self.context.clone(),
                 joins: self.joins.clone(),
-                feature_usage: self.feature_usage.clone(),
                 autopilot: self.autopilot.clone(),
                 snapshots: self.snapshots.clone(),
                 loaded: self.loaded_snapshots.clone(),
@@ -109,7 +109,7 @@ impl Services {
         let (tokens, policies, identities) = (self.tokens.clone(), self.policies.clone(), self.identities.clone());
         let token = api::TokenApi::new(tokens.clone(), policies.clone(), self.mounts.clone(), identities.clone());
         let oidc = self.mounts.oidc.clone();
-        let identity = api::identity::areas(OidcApi { oidc, tokens, identities }, &self.mounts, &self.mfa, self.context.clone());
+        let identity = api::identity::areas(OidcApi { oidc, tokens, identities }, &self.mounts, &self.mfa);
         let explanations = api::ExplanationsApi {
             mounts: self.mounts.clone(),
             policies,

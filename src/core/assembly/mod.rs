@@ -32,8 +32,7 @@ use super::node::seal::join::{JoinClient, JoinHandler};
 use super::node::seal::{InitRows, Seal, SealParts};
 use super::set::dr::operation_token::OperationTokens;
 use super::set::{
-    Divergence, FeatureUsage, PrimaryCircuitBreaker, PrimaryClient, PrimaryContact, Replication, ReplicationDeps, SyncGate, Upstream,
-    UpstreamNodes,
+    Divergence, MemberClient, PrimaryCircuitBreaker, PrimaryContact, Replication, ReplicationDeps, SyncGate, Upstream, UpstreamNodes,
 };
 use super::snapshots::auto::{AutoSnapshots, ObjectStorage};
 use super::snapshots::{LoadedSnapshots, Snapshots};
@@ -65,7 +64,7 @@ pub struct CoreDeps {
     /// Streams of disaster recovery replication, and the address of the DR primary.
     pub dr: (ReplicationHandle, watch::Sender<Option<PrimaryContact>>),
     /// Calls the primary that this cluster follows.
-    pub primary_client: Arc<dyn PrimaryClient>,
+    pub member_client: Arc<dyn MemberClient>,
     /// Calls the voters of the failover group.
     pub voter_client: Arc<dyn VoterClient>,
     /// Storage for automated snapshots.
@@ -103,7 +102,6 @@ struct Services {
     seal: Arc<Seal>,
     lifecycle: Arc<Lifecycle>,
     joins: Arc<JoinHandler>,
-    feature_usage: Arc<FeatureUsage>,
     autopilot: Arc<Autopilot>,
     divergence: Arc<Divergence>,
     gate: Arc<SyncGate>,
@@ -140,7 +138,6 @@ impl Core {
             seal: services.seal,
             lifecycle: services.lifecycle,
             joins: services.joins,
-            feature_usage: services.feature_usage,
             replication: services.replication,
             dr_replication: services.dr_replication,
             snapshots: services.snapshots,
@@ -172,7 +169,7 @@ impl Services {
     }
 
     fn new(deps: CoreDeps) -> Self {
-        let CoreDeps { context, upstream, streams, dr: (dr_streams, dr_contact), primary_client, options, .. } = deps;
+        let CoreDeps { context, upstream, streams, dr: (dr_streams, dr_contact), member_client, options, .. } = deps;
         let system_ttls = SystemTtls { default: options.default_lease_ttl, max: options.max_lease_ttl };
         let mounts = MountTable::new(context.clone(), deps.kinds, system_ttls, options.dev_kv, options.plugins.clone());
         let mounts = Arc::new(mounts.with_api_addr(options.api_addr.clone()));
@@ -187,7 +184,7 @@ impl Services {
         let circuit_breaker = PrimaryCircuitBreaker::new(context.clone(), upstream.clone(), streams.clone(), contact);
         let leases = Arc::new(LeaseManager::new(context.clone(), tokens.clone(), mounts.clone()));
         let divergence =
-            Arc::new(Divergence::new(context.clone(), mounts.clone(), tokens.clone(), upstream.clone(), primary_client.clone()));
+            Arc::new(Divergence::new(context.clone(), mounts.clone(), tokens.clone(), upstream.clone(), member_client.clone()));
         let gate = SyncGate::new(context.clone(), [streams.clone(), dr_streams.clone()]);
         let seal = Seal::new(SealParts {
             context: context.clone(),
@@ -202,7 +199,7 @@ impl Services {
         let replication_deps = ReplicationDeps {
             context: context.clone(),
             streams: [streams, dr_streams],
-            primary_client: primary_client.clone(),
+            member_client: member_client.clone(),
             voter_client: deps.voter_client.clone(),
             is_unaudited: {
                 let audit = audit.clone();
@@ -219,7 +216,6 @@ impl Services {
             mounts: mounts.clone(),
             upstream: upstream.clone(),
             gate: gate.clone(),
-            feature_usage: FeatureUsage::new(context.clone()),
         };
         let [replication, dr_replication] = replication_deps.assemble();
         let audit_trials =
@@ -245,7 +241,6 @@ impl Services {
             wrapping: Arc::new(ResponseWrapper::new(context.clone(), tokens.clone(), options.api_addr.clone())),
             lifecycle: Lifecycle::new(context.clone(), seal.clone()),
             joins: JoinHandler::new(context.clone(), seal.clone()),
-            feature_usage: replication_deps.feature_usage,
             autopilot: Autopilot::new(context.clone()),
             auto_snapshots: AutoSnapshots::new(context.clone(), snapshots.clone(), deps.objects),
             loaded_snapshots: LoadedSnapshots::new(context.clone(), options.loaded_snapshots.clone()),

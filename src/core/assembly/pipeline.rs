@@ -1,7 +1,6 @@
 //! The parts of the request pipeline, each with the services that it calls.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 use tokio::sync::watch;
 
@@ -93,7 +92,6 @@ impl Services {
             replication: self.replication.clone(),
             gate: self.gate.clone(),
             primary: primary.clone(),
-            commits_entities: AtomicBool::new(false),
         });
         Arc::new(Freshness {
             context: self.context.clone(),

@@ -1,10 +1,11 @@
 //! Node context, shared by all parts of the core: store, log, clock, entropy, row locks, and the keys while unsealed.
 
 mod commit;
-mod features;
+mod node_checks;
 mod permits;
 mod portable;
 mod recorder;
+mod release;
 mod rotation_audit;
 mod site_set;
 
@@ -18,7 +19,9 @@ use tokio::sync::{RwLock, watch};
 use tokio::time::Instant;
 
 pub use commit::{Cause, Commit};
+pub use node_checks::NodeCheck;
 pub use recorder::ChangeRecorder;
+pub use release::put_upgraded;
 pub use rotation_audit::RotationAuditor;
 pub use site_set::{RemoteCommit, SiteSet};
 

@@ -728,7 +728,7 @@ pub fn job(id: &str) -> RowKey {
 }
 /// Begins the id of each undo job.
 pub const UNDO_JOB_ID: &str = "undo-";
-/// All jobs. Undos have a folder of their own, because release 0.2.0 can't list jobs of an unknown type.
+/// All jobs. Undos have a folder of their own.
 pub fn jobs() -> [KeyPrefix; 2] {
     ["sys/job/", "sys/undo-job/"].map(|folder| KeyPrefix::new(Scope::Local, folder))
 }

@@ -42,7 +42,8 @@ pub use coffer_raft::CommitError;
 pub use coffer_sdk::system::{SystemApi, SystemBackend, SystemEndpoint, SystemHandler};
 pub use combining::{Combining, ProposedView};
 pub use context::{
-    Cause, ChangeRecorder, Commit, NodeContext, RemoteCommit, RotationAuditor, SealedError, SiteSet, WriteBlockGuard, WriteError,
+    Cause, ChangeRecorder, Commit, NodeCheck, NodeContext, RemoteCommit, RotationAuditor, SealedError, SiteSet, WriteBlockGuard,
+    WriteError, put_upgraded,
 };
 pub use durability::{Durability, DurabilityGate};
 pub use footprint::{Footprint, FootprintState, LogMark, ReadSet};

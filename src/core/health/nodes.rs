@@ -6,7 +6,6 @@ use std::time::Duration;
 use coffer_health::{Node, NodeState, Process};
 use coffer_raft::{Member, Peer};
 use futures::future::join_all;
-use serde_json::Value;
 
 use super::HealthReporter;
 use crate::set::{ForwardError, RawRequest, clock_skew_ms};
@@ -16,12 +15,6 @@ pub const NODE_REPORT_URI: &str = "/node/report";
 /// Shorter than the time that other sites wait for this one.
 const RESPONSE_TIME: Duration = Duration::from_secs(2);
 
-/// The response of another node.
-enum NodeResponse {
-    Process(Box<Process>),
-    EarlierRelease { is_sealed: bool },
-}
-
 impl HealthReporter {
     pub(super) async fn nodes(&self, peers: Vec<(Peer, bool)>) -> Vec<Node> {
         let mut nodes = join_all(peers.into_iter().map(|(peer, is_caught_up)| self.node(peer, is_caught_up))).await;
@@ -29,7 +22,7 @@ impl HealthReporter {
         nodes
     }
 
-    /// Returns the release of each node by its name, except for nodes of 0.2.0 or earlier and those that don't respond.
+    /// Returns the release of each node by its name, except for those that don't respond.
     pub(crate) async fn releases(&self, peers: Vec<Peer>) -> BTreeMap<String, String> {
         let nodes = join_all(peers.into_iter().map(|peer| self.node(peer, true))).await;
         nodes.into_iter().filter_map(|node| Some((node.name, node.process?.release))).collect()
@@ -41,37 +34,24 @@ impl HealthReporter {
         if member.name == ctx.own_name() {
             return Node { state: NodeState::Active, process: Some(self.process()), ..node };
         }
-        let state = |is_sealed| if is_sealed { NodeState::Sealed } else { NodeState::Standby };
         let sent = ctx.now();
         let response = tokio::time::timeout(RESPONSE_TIME, self.query(&member)).await;
         match response.unwrap_or_else(|_| Err("no response in time".to_owned())) {
-            Ok(NodeResponse::Process(process)) => {
+            Ok(process) => {
                 let clock_skew_ms = clock_skew_ms(process.now_ms, sent, ctx.now());
-                Node { state: state(process.is_sealed), clock_skew_ms, process: Some(*process), ..node }
+                let state = if process.is_sealed { NodeState::Sealed } else { NodeState::Standby };
+                Node { state, clock_skew_ms, process: Some(process), ..node }
             }
-            Ok(NodeResponse::EarlierRelease { is_sealed }) => Node { state: state(is_sealed), ..node },
             Err(error) => Node { state: NodeState::Unreachable, is_caught_up: false, error: Some(error), ..node },
         }
     }
 
-    async fn query(&self, member: &Member) -> Result<NodeResponse, String> {
-        let get = |uri: &str| {
-            let request = RawRequest { method: "GET".to_owned(), uri: uri.to_owned(), ..RawRequest::default() };
-            self.deps.upstream.to_node(member, request)
-        };
-        let invalid = || "its response is invalid".to_owned();
-        let reason = |error| match error {
-            ForwardError::Unreachable(reason) | ForwardError::Unknown(reason) => reason,
-            error => error.to_string(),
-        };
-        match get(NODE_REPORT_URI).await {
-            Ok(response) => serde_json::from_slice(&response.body).map(NodeResponse::Process).map_err(|_| invalid()),
-            Err(ForwardError::Refused(_)) => {
-                let response = get("/v1/sys/seal-status").await.map_err(reason)?;
-                let status: Value = serde_json::from_slice(&response.body).map_err(|_| invalid())?;
-                Ok(NodeResponse::EarlierRelease { is_sealed: status["sealed"].as_bool().ok_or_else(invalid)? })
-            }
-            Err(error) => Err(reason(error)),
+    async fn query(&self, member: &Member) -> Result<Process, String> {
+        let request = RawRequest { method: "GET".to_owned(), uri: NODE_REPORT_URI.to_owned(), ..RawRequest::default() };
+        match self.deps.upstream.to_node(member, request).await {
+            Ok(response) => serde_json::from_slice(&response.body).map_err(|_| "its response is invalid".to_owned()),
+            Err(ForwardError::Unreachable(reason) | ForwardError::Unknown(reason)) => Err(reason),
+            Err(error) => Err(error.to_string()),
         }
     }
 }

@@ -39,6 +39,7 @@ impl HealthReporter {
         // A DR secondary has the rows of its primary, which reports them.
         if replication.site.is_in_service() {
             site.settings = Some(self.settings(txn)?);
+            site.is_upgrade_unfinished = !ctx.store.role().is_secondary() && !ctx.is_upgraded()?;
             site.work = self.work(txn)?;
             site.issuers = self.issuers(txn);
             if ctx.store.dr_role().is_primary() {

@@ -8,7 +8,7 @@ use crate::base::history_keys::{self, Stamp};
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
 use coffer_state_machine::SyncState;
-use coffer_types::{Feature, Scope, Timestamp};
+use coffer_types::{Scope, Timestamp};
 
 const OFF: &str = "this cluster keeps no history: turn it on with sys/config/history retention=72h";
 const SYNCING: &str = "this site is comparing its data with its primary, and its history is incomplete: try again later";
@@ -57,25 +57,16 @@ impl History {
         ***self.config.get(|| HistoryConfig::read(&mut self.begin().ok()?).ok())
     }
 
-    pub(crate) async fn configure(&self, txn: &mut Txn, mut config: HistoryConfig) -> Result<(), EngineError> {
+    pub(crate) fn configure(&self, txn: &mut Txn, mut config: HistoryConfig) -> Result<(), EngineError> {
         if config.is_enabled() && !HistoryConfig::read(txn)?.is_enabled() {
-            let is_full = self.is_full_everywhere(Scope::Shared).await;
             config.epoch = self.next_stamp()?;
             txn.put_json(
                 history_keys::window(Scope::Shared),
-                &Window { epoch: config.epoch, start: config.epoch, full_start: is_full.then_some(config.epoch) },
+                &Window { epoch: config.epoch, start: config.epoch, full_start: Some(config.epoch) },
             );
         }
         txn.put_json(history_keys::config(), &config);
         Ok(())
-    }
-
-    /// Reports whether each node that may write `scope` records all kinds of objects.
-    pub(super) async fn is_full_everywhere(&self, scope: Scope) -> bool {
-        match scope {
-            Scope::Shared => self.ctx.require_feature(Feature::FullHistory).await.is_ok(),
-            _ => self.ctx.require_of_own_nodes(Feature::FullHistory).await.is_ok(),
-        }
     }
 
     /// Returns the first stamp from which the history of `scope` has every change, except in partitions with a horizon.

@@ -17,7 +17,7 @@ use coffer_storage::{ReadView, StorageError};
 use coffer_types::{KeyPrefix, Revision, RowKey, Scope};
 
 const NO_HISTORY: &str = "this path has no history: tokens, leases, certificates and the state of the server have none";
-const NOT_FULL: &str = "release 0.2.0, which a node ran at that time, keeps no history of this path";
+const NOT_FULL: &str = "the history of that time lacks this path: it had no configurations and accounts yet";
 const REMOVED: &str = "the value of that time was destroyed, purged, or evicted at the history's byte limit";
 
 /// Turns the error of a value that is not retained into one for the client.

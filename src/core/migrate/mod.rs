@@ -59,6 +59,7 @@ pub fn translate(
     let values = backup.rows().count().saturating_mul(8);
     let mut sink = SnapshotSink::new(out, &keys, entropy.clone(), now, values)?;
     sink.write(|txn| keys.write(entropy.as_ref(), txn))?;
+    sink.write(crate::base::put_upgraded)?;
     let mut report = backup.begin_report();
     let (namespaces, mut carried) = (namespaces::migrate(backup, &mut sink, &mut report)?, CarriedMounts::new());
     let catalog = Arc::new(plugins::migrate(backup, &mut sink, &mut report)?);

@@ -11,11 +11,10 @@ use super::api::MerkleRootCache;
 use super::auto_failover::Supervisor;
 use super::controller::{Controller, PeerResponses};
 use super::divergence::{Divergence, Reconciler};
-use super::feature_usage::FeatureUsage;
 use super::filter::Filters;
 use super::gate::{InSyncTracker, SyncGate};
 use super::peers::Peers;
-use super::protocol::{PrimaryClient, PrimaryContact, Upstream};
+use super::protocol::{MemberClient, PrimaryContact, Upstream};
 use super::site::LocalSite;
 use crate::base::NodeContext;
 use crate::mounts::MountTable;
@@ -32,7 +31,7 @@ pub struct ReplicationDeps {
     /// The streams of performance and of DR replication.
     pub streams: [ReplicationHandle; 2],
     /// Calls to a primary.
-    pub primary_client: Arc<dyn PrimaryClient>,
+    pub member_client: Arc<dyn MemberClient>,
     /// Calls to the voters of the failover group.
     pub voter_client: Arc<dyn VoterClient>,
     /// For both types: publishes the primary's addresses and the credentials for it.
@@ -59,8 +58,6 @@ pub struct ReplicationDeps {
     pub gate: Arc<SyncGate>,
     /// Reports whether all audit devices fail.
     pub is_unaudited: Arc<dyn Fn() -> bool + Send + Sync>,
-    /// Features that a secondary must support.
-    pub feature_usage: Arc<FeatureUsage>,
 }
 
 impl ReplicationDeps {
@@ -95,8 +92,7 @@ impl ReplicationDeps {
             ctx: self.context.clone(),
             streams: site.streams.clone(),
             site: site.clone(),
-            primary_client: self.primary_client.clone(),
-            feature_usage: self.feature_usage.clone(),
+            member_client: self.member_client.clone(),
         });
         let in_sync = Arc::new(InSyncTracker {
             log,
@@ -111,7 +107,7 @@ impl ReplicationDeps {
             site: site.clone(),
             divergence: self.divergence.clone(),
             snapshots: self.snapshots.clone(),
-            primary_client: self.primary_client.clone(),
+            member_client: self.member_client.clone(),
         });
         Arc::new(Controller {
             log,
@@ -137,7 +133,7 @@ impl ReplicationDeps {
             site: site.clone(),
             divergence: self.divergence.clone(),
             snapshots: self.snapshots.clone(),
-            primary_client: self.primary_client.clone(),
+            member_client: self.member_client.clone(),
             seal: self.seal.clone(),
             first_rows: self.first_rows.clone(),
             dev_root_token: OnceLock::new(),

@@ -15,7 +15,6 @@
 //! | `gate` | `SyncGate`, `InSyncTracker` | holds responses, external tasks and shipments |
 //! | `peers` | `Peers` | the directory, and calls to other sites |
 //! | `site` | `LocalSite` | this cluster's role, identity and addresses |
-//! | `feature_usage` | `FeatureUsage` | features that exclude earlier releases |
 //! | `protocol` | | messages |
 //! | `record` | | stored rows |
 //!
@@ -29,7 +28,6 @@ mod controller;
 mod divergence;
 pub(crate) mod dr;
 mod dry_run;
-mod feature_usage;
 mod filter;
 mod gate;
 mod inbound;
@@ -59,16 +57,14 @@ pub use controller::{OutageReturnConfig, OutageReturnService};
 pub use divergence::{Divergence, DivergenceApi, TimelineService};
 pub(crate) use divergence::{TAKE_OVER, check_hand_over};
 pub use dry_run::DRY_RUN;
-pub use feature_usage::FeatureUsage;
 pub(crate) use filter::SecondaryFilter;
 pub use gate::{SyncGate, Urgency};
 pub use peers::PrimaryCircuitBreaker;
 pub use protocol::{
-    BootstrapPackage, Distance, FORWARDED_HEADER, FenceError, FileReport, ForwardError, HistoryResponse, Offer, PeerNodeService,
-    PortCheckError, PrimaryClient, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse, PromotionAck, PromotionNotice, RawRequest,
-    RawResponse, RequestServer, SecondaryService, SiteState, Upstream, UpstreamNodes,
+    BootstrapPackage, Call, CallError, Delivery, Distance, FORWARDED_HEADER, FileReport, ForwardError, HistoryResponse, MemberClient,
+    Offer, PeerNodeService, PortCheckError, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse, PromotionAck, PromotionNotice,
+    RawRequest, RawResponse, RequestServer, SecondaryService, SiteState, Upstream, UpstreamNodes,
 };
-pub use protocol::{Call, CallError, Delivery};
 pub(crate) use protocol::{DrillRequest, HealthScope};
 pub use record::{SuccessorCluster, promotions};
 pub use service::ReplicationService;

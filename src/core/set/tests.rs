@@ -9,7 +9,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Map, Value, json};
 
 use super::protocol::{
-    BootstrapPackage, FenceError, HistoryResponse, PortCheckError, PrimaryClient, PromotionAck, PromotionNotice, SecondaryService,
+    BootstrapPackage, CallError, Delivery, HistoryResponse, MemberClient, PortCheckError, PromotionAck, PromotionNotice, SecondaryService,
     SiteState,
 };
 use crate::base::cluster_identity::ClusterIdentity;
@@ -23,13 +23,14 @@ use coffer_raft::{Member, Peer};
 use coffer_sdk::{EngineError, Operation};
 use coffer_shipping::ControlPlane;
 use coffer_state_machine::{ApplyOutcome, Command, PrimaryState, ReplicationRole, SyncState, WalLog};
-use coffer_types::{Feature, Generation, NodeId, Position, RowKey, Secret, Timestamp, WalIndex};
+use coffer_types::release::Release;
+use coffer_types::{Generation, NodeId, Position, RowKey, Secret, Timestamp, WalIndex};
 
 /// Calls a core in the same process. It can lose the next response.
 pub(super) struct Direct(pub(super) Arc<Core>, pub(super) Arc<AtomicBool>);
 
 #[async_trait]
-impl PrimaryClient for Direct {
+impl MemberClient for Direct {
     async fn check_addr(&self, _: &str, _: &PeerCredentials) -> Result<(), String> {
         Ok(())
     }
@@ -56,7 +57,7 @@ impl PrimaryClient for Direct {
         if self.0.admits(&id, &shown.fingerprint).is_err() {
             return Err("not admitted".to_owned());
         }
-        SecondaryService::bootstrap(self.0.as_ref(), &id, Feature::NAMES).await
+        SecondaryService::bootstrap(self.0.as_ref(), &id, Release::Current).await
     }
     async fn look(&self, target: &JoinTarget, path: &str, token: Option<&Secret<String>>) -> Result<Value, String> {
         assert_eq!(target.leader_api_addr, "http://primary");
@@ -72,23 +73,27 @@ impl PrimaryClient for Direct {
     async fn probe(&self, addr: &str) -> Result<(), PortCheckError> {
         if addr == "https://primary:8201" { Ok(()) } else { Err(PortCheckError::Unreachable("connection refused".to_owned())) }
     }
-    async fn fence(&self, _: &[String], identity: &PeerCredentials, notice: &PromotionNotice) -> Result<PromotionAck, FenceError> {
-        let shown = identity.describe().map_err(|error| FenceError::Refused(error.to_string()))?;
-        let coffer_crypto::cert::PeerId::Secondary(id) = shown.peer else { return Err(FenceError::Refused("no secondary".to_owned())) };
-        self.0.fence(&id, &shown.fingerprint, notice.clone()).await
+    async fn fence(&self, _: &[String], identity: &PeerCredentials, notice: &PromotionNotice) -> Result<PromotionAck, CallError> {
+        let (id, fingerprint) = caller(identity)?;
+        self.0.fence(&id, &fingerprint, notice.clone()).await
     }
-    async fn history(&self, _: &[String], _: &PeerCredentials, _: &[WalIndex]) -> Result<HistoryResponse, FenceError> {
-        Err(FenceError::Older)
+    async fn history(&self, _: &[String], _: &PeerCredentials, wals: &[WalIndex]) -> Result<HistoryResponse, CallError> {
+        self.0.history(wals).map_err(CallError::NotSent)
     }
-    async fn discover(&self, _: &[String], _: &PeerCredentials, _: &SiteState) -> Result<SiteState, FenceError> {
-        Err(FenceError::Older)
+    async fn discover(&self, _: &[String], identity: &PeerCredentials, state: &SiteState, _: Delivery) -> Result<SiteState, CallError> {
+        let (id, fingerprint) = caller(identity)?;
+        self.0.discover(&id, &fingerprint, state.clone()).await
     }
     async fn call(&self, _: &[String], _: &PeerCredentials, _: PrimaryWriteRequest) -> Result<PrimaryWriteResponse, ForwardError> {
         Err(ForwardError::Unreachable("there is no DR primary".to_owned()))
     }
-    async fn greet(&self, _: &[String], _: &PeerCredentials, _: Generation) -> Result<(), String> {
-        Err("it is of this version".to_owned())
-    }
+}
+
+/// Returns the id and the fingerprint of a secondary's certificate.
+fn caller(identity: &PeerCredentials) -> Result<(String, String), CallError> {
+    let described = identity.describe().map_err(|error| CallError::not_admitted(error.to_string()))?;
+    let coffer_crypto::cert::PeerId::Secondary(id) = described.peer else { return Err(CallError::not_admitted("no secondary")) };
+    Ok((id, described.fingerprint))
 }
 
 const PERFORMANCE: &str = "sys/replication/performance";
@@ -135,7 +140,7 @@ async fn a_primary_that_was_given_addresses_tells_no_others() {
     active(&primary).await;
     let told = vec!["https://outside:8201".to_owned(), "https://other:8201".to_owned()];
     assert_eq!(primary.core.configured_cluster_addrs(), Some(told.clone()));
-    let package = SecondaryService::bootstrap(primary.core.as_ref(), "eu", Feature::NAMES).await.unwrap();
+    let package = SecondaryService::bootstrap(primary.core.as_ref(), "eu", Release::Current).await.unwrap();
     assert_eq!(package.cluster_addrs, told);
     // Without keys, the configuration cannot be read. No address is better than a wrong one.
     primary.node.context.drop_keys();
@@ -353,7 +358,7 @@ async fn a_cluster_that_was_demoted_admits_its_secondaries_until_it_follows_anot
     assert_eq!(primary.core.replication().site.admits("eu", &shown), Ok(()));
     assert!(primary.core.replication().site.admits("eu", "of another").unwrap_err().contains("not a performance primary"));
     assert_eq!(primary.core.replication().status()["known_secondaries"], json!(["eu"]));
-    let refusal = SecondaryService::bootstrap(primary.core.as_ref(), "eu", Feature::NAMES).await.unwrap_err();
+    let refusal = SecondaryService::bootstrap(primary.core.as_ref(), "eu", Release::Current).await.unwrap_err();
     assert!(refusal.contains("no performance primary"), "a new one is not filled from here: {refusal}");
 
     let now = coffer_types::Timestamp(1);

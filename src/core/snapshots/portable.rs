@@ -13,7 +13,8 @@ use coffer_sdk::EngineError;
 use coffer_snapshot::{SnapshotMetadata, SnapshotRow, Writer};
 use coffer_state_machine::Op;
 use coffer_storage::restore::{PIECE_BYTES, overlay_of, upload_chunk_key};
-use coffer_types::{Feature, KeyPrefix, RowKey, Scope};
+use coffer_types::release::upgraded_row;
+use coffer_types::{KeyPrefix, RowKey, Scope};
 
 /// Reports whether the present state replaces this row of a snapshot.
 pub(super) fn is_outdated(key: &RowKey) -> bool {
@@ -113,13 +114,14 @@ impl Snapshots {
     /// Stores the overlay of `upload`, if it needs one. Portable rows must not change until the restore is applied.
     pub(super) async fn upload_overlay(&self, upload: &str, plan: OverlayPlan, credentials: Vec<RowKey>) -> Result<(), EngineError> {
         let mut folders = self.ctx.portable_folders()?;
-        folders.extend([PORTABLE_ROWS, &keys::shared_batch_token_key().path].map(|path| KeyPrefix::new(Scope::Shared, path)));
+        folders.extend(
+            [PORTABLE_ROWS, &keys::shared_batch_token_key().path, &upgraded_row().path].map(|path| KeyPrefix::new(Scope::Shared, path)),
+        );
         folders.extend([keys::set_snapshots(), keys::exposure()]);
         folders.retain(|folder| !matches!(self.ctx.has_rows(folder), Ok(false)));
         if folders.is_empty() && plan.outdated.is_empty() && credentials.is_empty() && !plan.keeps_seal {
             return Ok(());
         }
-        self.ctx.require_of_own_nodes(Feature::Portable).await?;
         let mut overlay = OverlayUpload::begin(self, upload).await?;
         for key in plan.outdated.into_iter().chain(plan.lease_counts) {
             overlay.push(key, Bytes::new()).await?;

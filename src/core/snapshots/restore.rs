@@ -14,7 +14,7 @@ use super::portable::{OverlayPlan, is_outdated};
 use super::upload::drain;
 use super::{SEALED_CONTEXT, Snapshots};
 use crate::base::cluster_identity::ClusterIdentity;
-use crate::base::{CommitError, RESTORE_HOLD_WARNING, ROTATION_HOLD_WARNING, RootKey, UnsealedKeys, keys};
+use crate::base::{CommitError, NodeCheck, RESTORE_HOLD_WARNING, ROTATION_HOLD_WARNING, RootKey, UnsealedKeys, keys};
 use coffer_barrier::{BarrierError, Keyring, Txn};
 use coffer_crypto::entropy::random_uuid;
 use coffer_pool::run_blocking;
@@ -24,7 +24,8 @@ use coffer_snapshot::{SnapshotError, Summary};
 use coffer_state_machine::{ApplyOutcome, Batch, Command, KeyTerm, KeyUse, Op, PrimaryState, ReplicationRole, Restore};
 use coffer_storage::restore::{ChunkReader, PIECE_BYTES, upload_chunk_key, upload_chunks};
 use coffer_types::limits::BATCH_OPS_MAX;
-use coffer_types::{Feature, KeyPrefix, Revision, RowKey, Scope, Timestamp};
+use coffer_types::release::upgraded_row;
+use coffer_types::{KeyPrefix, Revision, RowKey, Scope, Timestamp};
 
 /// How long this node waits until the snapshot is applied, and how often it checks.
 const IN_PLACE_MAX: Duration = Duration::from_secs(3600);
@@ -61,6 +62,8 @@ struct SnapshotContents {
     root_key: Bytes,
     former_keys: Option<Bytes>,
     auto_seal: Option<Bytes>,
+    /// Whether it was saved after the upgrade to this release was finished.
+    is_upgraded: bool,
     /// See [`OverlayPlan`].
     outdated: Vec<RowKey>,
     lease_counts: Vec<RowKey>,
@@ -121,7 +124,6 @@ impl Snapshots {
             }
             ReplicationRole::Primary { .. } | ReplicationRole::Alone => {}
         }
-        self.ctx.require_feature(Feature::Restore).await?;
         let one = self.restoring.try_lock();
         let _one = one.map_err(|_| EngineError::Unavailable("another snapshot is being restored, try again later".to_owned()))?;
         self.clear().await?;
@@ -228,6 +230,10 @@ impl Snapshots {
     async fn plan(&self, id: &str, is_forced: bool) -> Result<Plan, EngineError> {
         let uploaded = ChunkReader::new(self.ctx.store.reader(), id);
         let found = run_blocking(move || look_through(uploaded)).await.map_err(|error| EngineError::Internal(error.to_string()))??;
+        if found.is_upgraded && !self.ctx.is_upgraded()? {
+            // The restore stores the row that ends the way back.
+            self.ctx.require_all_nodes(NodeCheck::Upgraded).await?;
+        }
         let held = self.ctx.keys().map_err(|sealed| unavailable(&sealed))?;
         if let Ok((root, keyring)) = held.root.open_keyring(&found.keyring) {
             if !is_forced {
@@ -389,6 +395,7 @@ fn refuse_foreign(beginning: &[u8]) -> Result<(), EngineError> {
 fn look_through(uploaded: ChunkReader) -> Result<SnapshotContents, EngineError> {
     let (mut keyring, mut root_key, mut seal_config, mut former_keys, mut auto_seal) = (None, None, None, None, None);
     let (mut outdated, mut lease_counts, mut mounts) = (Vec::new(), Vec::new(), Vec::new());
+    let mut upgraded = None;
     let mount_table = keys::all_mounts(Scope::Shared);
     let initial_counts = keys::leases_before("").path;
     let summary = snapshot::read(uploaded, |row| {
@@ -405,6 +412,7 @@ fn look_through(uploaded: ChunkReader) -> Result<SnapshotContents, EngineError> 
             (keys::seal_config(), &mut seal_config),
             (keys::former_keys(), &mut former_keys),
             (keys::auto_seal(), &mut auto_seal),
+            (upgraded_row(), &mut upgraded),
         ] {
             if row.key == key {
                 *found = Some(row.value.clone());
@@ -414,9 +422,17 @@ fn look_through(uploaded: ChunkReader) -> Result<SnapshotContents, EngineError> 
     });
     let summary = summary.map_err(|error| EngineError::Invalid(error.to_string()))?;
     match (keyring, root_key, seal_config) {
-        (Some(keyring), Some(root_key), Some(_)) => {
-            Ok(SnapshotContents { summary, keyring, root_key, former_keys, auto_seal, outdated, lease_counts, mounts })
-        }
+        (Some(keyring), Some(root_key), Some(_)) => Ok(SnapshotContents {
+            summary,
+            keyring,
+            root_key,
+            former_keys,
+            auto_seal,
+            is_upgraded: upgraded.is_some(),
+            outdated,
+            lease_counts,
+            mounts,
+        }),
         _ => Err(EngineError::invalid("the snapshot has no keyring, so its data could never be decrypted")),
     }
 }

@@ -20,7 +20,7 @@ struct Build {
 
 static BUILD: OnceLock<Build> = OnceLock::new();
 
-/// Returns Coffer's version with its commit: `0.3.0+17148a5` for a release, and `0.3.0-dev+17148a5` for any other build.
+/// Returns Coffer's version with its commit: `NUMBER+COMMIT` for a release, and `NUMBER-dev+COMMIT` for any other build.
 pub fn release() -> &'static str {
     BUILD.get().map_or(concat!(env!("CARGO_PKG_VERSION"), "-dev"), |build| build.release)
 }

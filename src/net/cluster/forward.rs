@@ -114,7 +114,6 @@ impl Upstream for Forwarder {
         };
         match ForwardClient::with_origin(connection, origin()).check_plugins(wire::CheckPluginsRequest { files }).await {
             Ok(response) => FileReport::Problems(response.into_inner().problems),
-            Err(status) if status.code() == Code::Unimplemented => FileReport::Unknown("unsupported by its version".to_owned()),
             Err(status) => FileReport::Unknown(Failure::of(&status).to_string()),
         }
     }
@@ -125,7 +124,6 @@ impl Upstream for Forwarder {
         let mut client = ForwardClient::with_origin(connection.map_err(|error| error.to_string())?, origin());
         match client.test_managed_key(wire::TestManagedKeyRequest { namespace, name, hash_algorithm, use_pss }).await {
             Ok(response) => Ok(response.into_inner().fingerprint),
-            Err(status) if status.code() == Code::Unimplemented => Err("unsupported by its version".to_owned()),
             Err(status) => Err(status.message().to_owned()),
         }
     }
@@ -138,7 +136,6 @@ impl Upstream for Forwarder {
         };
         match ForwardClient::with_origin(connection, origin()).try_audit(request).await {
             Ok(response) => response.into_inner().problem.map_or(AuditTrialResult::Works, AuditTrialResult::Fails),
-            Err(status) if status.code() == Code::Unimplemented => AuditTrialResult::Unknown("unsupported by its version".to_owned()),
             Err(status) => AuditTrialResult::Unknown(Failure::of(&status).to_string()),
         }
     }
@@ -149,7 +146,7 @@ pub(super) fn outcome_of(status: &Status) -> ForwardError {
     match Failure::of(status) {
         Failure::NotSent(why) => ForwardError::Unreachable(why),
         Failure::Answered(Code::PermissionDenied, why) => ForwardError::Refused(why),
-        Failure::Answered(Code::FailedPrecondition | Code::InvalidArgument | Code::Unimplemented, why) => ForwardError::Unreachable(why),
+        Failure::Answered(Code::FailedPrecondition | Code::InvalidArgument, why) => ForwardError::Unreachable(why),
         failure => ForwardError::Unknown(failure.to_string()),
     }
 }

@@ -25,12 +25,13 @@ use super::wire::replication::{
 };
 use super::{NodeReport, ReplicationServices, Services, link_wire, metrics};
 use coffer_core::PeerNodeService;
-use coffer_core::set::FenceError;
+use coffer_core::set::CallError;
 use coffer_crypto::cert::PeerId;
 use coffer_raft::RaftStatus;
 use coffer_shipping::link::{Duplex, LinkError};
 use coffer_state_machine::HISTORY_PROBES_MAX;
 use coffer_types::WalIndex;
+use coffer_types::release::Release;
 use prost::Message;
 
 /// Number of messages of a link that may wait for the network in each direction. Then sending waits.
@@ -76,10 +77,11 @@ fn not_primary() -> Status {
     Status::failed_precondition("this cluster accepts no shared writes now: it is no longer a primary, or another node is becoming active")
 }
 
-fn status_of(error: FenceError) -> Status {
+fn status_of(error: CallError) -> Status {
     match error {
-        FenceError::Refused(why) => Status::permission_denied(why),
-        error => Status::failed_precondition(error.to_string()),
+        CallError::NotSent(reason) => Status::failed_precondition(reason),
+        CallError::Unknown(reason) => Status::unknown(reason),
+        CallError::Rejected(error) => Status::permission_denied(error.to_string()),
     }
 }
 
@@ -168,8 +170,7 @@ impl Replication for LinkService {
 
     async fn bootstrap(&self, request: Request<BootstrapRequest>) -> Result<Response<BootstrapReply>, Status> {
         let secondary = self.secondary(&request)?;
-        let features: Vec<&str> = request.get_ref().features.iter().map(String::as_str).collect();
-        let package = secondary.services.secondaries.bootstrap(&secondary.id, &features).await;
+        let package = secondary.services.secondaries.bootstrap(&secondary.id, Release::of(&request.get_ref().features)).await;
         let package = package.map_err(Status::failed_precondition)?;
         tracing::info!(secondary = secondary.id, "sent the bootstrap package to a secondary");
         Ok(Response::new(link_wire::package(package)))

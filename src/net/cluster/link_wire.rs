@@ -18,8 +18,8 @@ use coffer_sdk::Operation;
 use coffer_shipping::link::{FilteredRecords, FromPrimary, FromSecondary};
 use coffer_shipping::page_hashes::{Differences, FAN_OUT, PageHashes, PartHash};
 use coffer_shipping::{AuditReport, AuditTrial};
-use coffer_state_machine::{DrState, HistoryRange, Op, PAGES, PageId, PageSum, decode_dr_state, encode_dr_state};
-use coffer_types::{Generation, HistoryHash, Position, RowKey, Scope, Secret, SetId, Timestamp, Ttl, WalIndex};
+use coffer_state_machine::{DrState, HistoryRange, Op, PageId, decode_dr_state, encode_dr_state};
+use coffer_types::{Generation, HistoryHash, Position, RowKey, Scope, Secret, SetId, Timestamp, Ttl, WalIndex, release};
 
 /// An error for a message that this version cannot decode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -45,7 +45,7 @@ fn read_page(page: u32) -> Result<PageId, WireError> {
     u16::try_from(page).map(PageId).map_err(|_| WireError("no such page"))
 }
 
-/// Zero stands for shared rows: older versions send no scope.
+/// Zero stands for shared rows.
 fn read_scope(scope: u32) -> Result<Scope, WireError> {
     match scope {
         0 => Ok(Scope::Shared),
@@ -72,31 +72,24 @@ fn pages(pages: Vec<PageId>) -> Vec<u32> {
     pages.into_iter().map(|page| page.0.into()).collect()
 }
 
-fn page_hashes(hashes: PageHashes) -> from_secondary::ComparePages {
-    match hashes {
-        PageHashes::All(sums) => from_secondary::ComparePages { sums: sums.iter().flat_map(|sum| sum.0).collect(), ..Default::default() },
-        PageHashes::Ranges { round, part_pages, ranges } => from_secondary::ComparePages {
-            sums: ranges.iter().flat_map(|(_, hashes)| hashes.as_flattened()).copied().collect(),
-            round,
-            ranges: ranges.iter().map(|(first, _)| first.0.into()).collect(),
-            part_pages: u32::try_from(part_pages).unwrap_or(u32::MAX),
-            ..Default::default()
-        },
+fn page_hashes(PageHashes { round, part_pages, ranges }: PageHashes) -> from_secondary::ComparePages {
+    from_secondary::ComparePages {
+        sums: ranges.iter().flat_map(|(_, hashes)| hashes.as_flattened()).copied().collect(),
+        round,
+        ranges: ranges.iter().map(|(first, _)| first.0.into()).collect(),
+        part_pages: u32::try_from(part_pages).unwrap_or(u32::MAX),
+        ..Default::default()
     }
 }
 
 fn read_page_hashes(compare: from_secondary::ComparePages) -> Result<PageHashes, WireError> {
     let from_secondary::ComparePages { sums, round, ranges, part_pages, .. } = compare;
-    let expected = if round == 0 { PAGES * size_of::<PageSum>() } else { ranges.len() * size_of::<[PartHash; FAN_OUT]>() };
-    if sums.len() != expected {
+    if sums.len() != ranges.len() * size_of::<[PartHash; FAN_OUT]>() {
         return Err(WireError("the number of checksums and pages differs"));
-    }
-    if round == 0 {
-        return Ok(PageHashes::All(sums.as_chunks().0.iter().copied().map(PageSum).collect()));
     }
     let hashes: &[PartHash] = sums.as_chunks().0;
     let ranges = read_pages(ranges)?.into_iter().zip(hashes.as_chunks().0.iter().copied()).collect();
-    Ok(PageHashes::Ranges { round, part_pages: part_pages as usize, ranges })
+    Ok(PageHashes { round, part_pages: part_pages as usize, ranges })
 }
 
 fn read_write(wire::Write { path, value }: wire::Write) -> Op {
@@ -109,17 +102,15 @@ fn read_write(wire::Write { path, value }: wire::Write) -> Op {
 
 pub(super) fn from_secondary(message: FromSecondary) -> wire::FromSecondary {
     let kind = match message {
-        FromSecondary::Hello { have, generation, filling, api_addr, cluster_addr, has_filters, site } => {
-            ToPrimary::Hello(from_secondary::Hello {
-                have: position(have),
-                generation: generation.0,
-                filling,
-                api_addr,
-                cluster_addr,
-                has_filters,
-                site,
-            })
-        }
+        FromSecondary::Hello { have, generation, filling, api_addr, cluster_addr, site } => ToPrimary::Hello(from_secondary::Hello {
+            have: position(have),
+            generation: generation.0,
+            filling,
+            api_addr,
+            cluster_addr,
+            has_filters: release::HAS_FILTERS,
+            site,
+        }),
         FromSecondary::Ack { upto } => ToPrimary::Ack(from_secondary::Ack { upto: position(upto) }),
         FromSecondary::ComparePages { scope, hashes } => {
             ToPrimary::ComparePages(from_secondary::ComparePages { scope: write_scope(scope), ..page_hashes(hashes) })
@@ -127,8 +118,8 @@ pub(super) fn from_secondary(message: FromSecondary) -> wire::FromSecondary {
         FromSecondary::FetchPages { scope, pages: requested } => {
             ToPrimary::FetchPages(from_secondary::FetchPages { pages: pages(requested), scope: write_scope(scope) })
         }
-        FromSecondary::Heartbeat { sent, audit, diverged_writes, features } => {
-            ToPrimary::Heartbeat(from_secondary::Heartbeat { sent_ms: sent.0, audit: audit.map(audit_report), diverged_writes, features })
+        FromSecondary::Heartbeat { sent, audit, diverged_writes } => {
+            ToPrimary::Heartbeat(from_secondary::Heartbeat { sent_ms: sent.0, audit: Some(audit_report(audit)), diverged_writes })
         }
     };
     wire::FromSecondary { kind: Some(kind) }
@@ -142,7 +133,6 @@ pub(super) fn read_from_secondary(message: wire::FromSecondary) -> Result<FromSe
             filling: hello.filling,
             api_addr: hello.api_addr,
             cluster_addr: hello.cluster_addr,
-            has_filters: hello.has_filters,
             site: hello.site,
         },
         ToPrimary::Ack(ack) => FromSecondary::Ack { upto: read_position(ack.upto)? },
@@ -152,9 +142,8 @@ pub(super) fn read_from_secondary(message: wire::FromSecondary) -> Result<FromSe
         ToPrimary::FetchPages(fetch) => FromSecondary::FetchPages { scope: read_scope(fetch.scope)?, pages: read_pages(fetch.pages)? },
         ToPrimary::Heartbeat(heartbeat) => FromSecondary::Heartbeat {
             sent: Timestamp(heartbeat.sent_ms),
-            audit: heartbeat.audit.map(read_audit_report),
+            audit: read_audit_report(heartbeat.audit.unwrap_or_default()),
             diverged_writes: heartbeat.diverged_writes,
-            features: heartbeat.features,
         },
     })
 }
@@ -164,14 +153,14 @@ pub(super) fn from_primary(message: FromPrimary) -> wire::FromPrimary {
         FromPrimary::Streaming { generation, position: at, timelines } => {
             ToSecondary::Streaming(from_primary::Streaming { generation: generation.0, position: position(at), timelines })
         }
-        FromPrimary::Resync { why, generation, snapshot, promotions, timelines, state, compares_ranges, history_start } => {
+        FromPrimary::Resync { why, generation, snapshot, promotions, timelines, state, history_start } => {
             ToSecondary::Resync(from_primary::Resync {
                 why,
                 generation: generation.0,
                 snapshot: position(snapshot),
                 promotions,
                 timelines,
-                compares_ranges,
+                compares_ranges: release::COMPARES_RANGES,
                 history_start: history_start.0,
                 state: state.as_deref().map(encode_dr_state).unwrap_or_default(),
             })
@@ -238,7 +227,6 @@ pub(super) fn read_from_primary(message: wire::FromPrimary) -> Result<FromPrimar
             promotions: resync.promotions,
             timelines: resync.timelines,
             state: read_state(&resync.state)?,
-            compares_ranges: resync.compares_ranges,
             history_start: WalIndex(resync.history_start),
         },
         ToSecondary::Records(records) => FromPrimary::Records {

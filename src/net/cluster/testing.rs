@@ -14,7 +14,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 
 use super::{Dialer, Handle, Options, ReplicationServices, Services, start};
-use coffer_core::set::{FenceError, HistoryResponse, PromotionAck, PromotionNotice, SiteState};
+use coffer_core::set::{CallError, HistoryResponse, PromotionAck, PromotionNotice, SiteState};
 use coffer_core::{
     AuditTrialResult, BootstrapPackage, NodeState, PeerNodeService, PrimaryWriteRequest, PrimaryWriteResponse, RawRequest, RawResponse,
     RequestServer, SecondaryService,
@@ -239,7 +239,7 @@ impl SecondaryService for Fakes {
             position: Position { wal: WalIndex(7), ..Position::default() },
         })
     }
-    async fn bootstrap(&self, secondary_id: &str, _: &[&str]) -> Result<BootstrapPackage, String> {
+    async fn bootstrap(&self, secondary_id: &str, _: coffer_types::release::Release) -> Result<BootstrapPackage, String> {
         Ok(BootstrapPackage {
             set: SetId::new(secondary_id),
             generation: Generation(3),
@@ -255,9 +255,9 @@ impl SecondaryService for Fakes {
     fn configured_cluster_addrs(&self) -> Option<Vec<String>> {
         self.told.lock().clone()
     }
-    async fn fence(&self, secondary_id: &str, certificate: &str, said: PromotionNotice) -> Result<PromotionAck, FenceError> {
+    async fn fence(&self, secondary_id: &str, certificate: &str, said: PromotionNotice) -> Result<PromotionAck, CallError> {
         self.hear(format!("{secondary_id} tells of {:?}", said.successor));
-        self.admits(secondary_id, certificate).map_err(|why| FenceError::Refused(why.to_owned()))?;
+        self.admits(secondary_id, certificate).map_err(CallError::not_admitted)?;
         Ok(PromotionAck {
             latest: said.generation,
             is_accepted: true,
@@ -269,8 +269,8 @@ impl SecondaryService for Fakes {
     fn knows_certificate(&self, id: &str, certificate: &str) -> bool {
         id == "member" && certificate.len() == 64
     }
-    async fn discover(&self, id: &str, certificate: &str, state: SiteState) -> Result<SiteState, FenceError> {
-        self.admits(id, certificate).map_err(|why| FenceError::Refused(why.to_owned()))?;
+    async fn discover(&self, id: &str, certificate: &str, state: SiteState) -> Result<SiteState, CallError> {
+        self.admits(id, certificate).map_err(CallError::not_admitted)?;
         Ok(SiteState { generation: state.generation + 1, ..state })
     }
     fn history(&self, wals: &[WalIndex]) -> Result<HistoryResponse, String> {

@@ -56,7 +56,7 @@ pub(crate) struct VoterStatus {
     pub failover_age: Option<Duration>,
     /// The last entry that the voter has applied.
     pub committed: Option<LogIdOf<Types>>,
-    /// The last entry that the voter has stored. Earlier releases don't report it.
+    /// The last entry that the voter has stored.
     #[serde(default)]
     pub log_end: Option<LogIdOf<Types>>,
     #[serde(default)]

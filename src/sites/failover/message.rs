@@ -18,7 +18,7 @@ pub struct Envelope {
     pub(crate) group: String,
     pub(crate) to: VoterId,
     pub(crate) request: Box<Request>,
-    /// Of a probe: the digest of the recipient's last status. Earlier releases ignore it, and respond with the whole status.
+    /// Of a probe: the digest of the recipient's last status.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) known_status: Option<u64>,
 }

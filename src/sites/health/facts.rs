@@ -58,6 +58,8 @@ pub struct Site {
     pub diverged_writes: u64,
     /// Of a primary: the stolen sites that have the root key.
     pub compromised_sites: Vec<String>,
+    /// Of a primary or a single cluster: whether the previous release is still admitted.
+    pub is_upgrade_unfinished: bool,
     /// The end of a drill that is in progress.
     pub drill_until_ms: Option<u64>,
     /// The settings of the set, as this site has them.
@@ -210,7 +212,7 @@ pub struct Node {
     pub error: Option<String>,
     /// By how much its clock is at least ahead of the active node's. Negative if it is behind.
     pub clock_skew_ms: Option<i64>,
-    /// The node's own report. `None` if it is unreachable, or runs an earlier release.
+    /// The node's own report. `None` if it is unreachable.
     pub process: Option<Process>,
 }
 

@@ -134,6 +134,8 @@ kinds! {
     DrTokenExpires = "dr_token_expires",
     /// The default issuer of a PKI mount expires soon.
     IssuerExpires = "issuer_expires",
+    /// All nodes run one release, and the previous one is still admitted.
+    UpgradeUnfinished = "upgrade_unfinished",
     /// Nodes run different releases.
     MixedReleases = "mixed_releases",
     /// A point of the production checklist is open.

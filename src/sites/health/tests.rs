@@ -108,7 +108,8 @@ fn each_fault_has_its_findings_and_no_others() {
         (|set| set.sites[1].work.is_held = true, &[Kind::RotationsHeld]),
         (|set| set.sites[1].dr_token_expires_ms = Some(NOW_MS - 1), &[Kind::DrTokenExpires]),
         (|set| set.sites[0].issuers = soon("pki/"), &[Kind::IssuerExpires]),
-        (|set| set.sites[1].nodes[1].process = None, &[Kind::MixedReleases]),
+        (|set| set.sites[0].is_upgrade_unfinished = true, &[Kind::UpgradeUnfinished]),
+        (|set| set.sites[1].nodes[1].process.as_mut().unwrap().release.push('1'), &[Kind::MixedReleases]),
         (|set| settings(set).portable_tokens = false, &[Kind::Checklist]),
     ];
     for (fault, expected) in cases {

@@ -1,7 +1,6 @@
 //! Shared audit devices: secondaries test a device before it is enabled in all clusters, and report failing ones.
 //!
-//! Both are part of heartbeats, and older versions ignore them. A secondary that responds without an [`AuditReport`] has such a version and
-//! cannot test devices.
+//! Both are part of heartbeats.
 //!
 //! Not here: opening devices, handling the results (`core`).
 
@@ -118,21 +117,13 @@ impl PendingAuditTrials {
         trial
     }
 
-    /// Handles a response to a heartbeat. Older versions send no report.
-    pub fn handle_report(&mut self, secondary: &str, report: Option<&AuditReport>) {
+    /// Handles a response to a heartbeat.
+    pub fn handle_report(&mut self, secondary: &str, report: &AuditReport) {
+        let Some((id, problem)) = &report.tried else { return };
+        let Some(request) = self.open.remove(id) else { return };
+        let result = problem.clone().map_or(AuditTrialResult::Works, AuditTrialResult::Fails);
         // The channel has capacity for a result of each secondary. The receiver may have stopped waiting.
-        let respond = |request: AuditTrialRequest, result| drop(request.results.try_send((secondary.to_owned(), result)));
-        match report {
-            None => self
-                .open
-                .drain()
-                .for_each(|(_, request)| respond(request, AuditTrialResult::Unknown("unsupported by its version".to_owned()))),
-            Some(report) => {
-                let Some((id, problem)) = &report.tried else { return };
-                let Some(request) = self.open.remove(id) else { return };
-                respond(request, problem.clone().map_or(AuditTrialResult::Works, AuditTrialResult::Fails));
-            }
-        }
+        let _ = request.results.try_send((secondary.to_owned(), result));
     }
 }
 
@@ -141,7 +132,7 @@ mod tests {
     use super::*;
 
     /// Tests a device on two streams with these responses; `None` ends the stream.
-    async fn run(responses: [Option<Option<AuditReport>>; 2]) -> BTreeMap<String, AuditTrialResult> {
+    async fn run(responses: [Option<AuditReport>; 2]) -> BTreeMap<String, AuditTrialResult> {
         let broadcast = AuditTrialBroadcast::default();
         let streams = responses.into_iter().zip(["a", "b"]).map(|(response, name)| {
             let mut requests = broadcast.subscribe();
@@ -150,9 +141,9 @@ mod tests {
                 let trial = pending.register(requests.recv().await.unwrap());
                 assert_eq!((trial.id, trial.kind.as_str()), (1, "file"));
                 // A report without a result.
-                pending.handle_report(name, Some(&AuditReport::default()));
+                pending.handle_report(name, &AuditReport::default());
                 if let Some(report) = response {
-                    pending.handle_report(name, report.as_ref());
+                    pending.handle_report(name, &report);
                 }
             }
         });
@@ -164,12 +155,11 @@ mod tests {
 
     #[tokio::test]
     async fn results_are_per_secondary_and_missing_ones_are_left_out() {
-        let report =
-            |problem: Option<&str>| Some(Some(AuditReport { tried: Some((1, problem.map(str::to_owned))), ..AuditReport::default() }));
+        let report = |problem: Option<&str>| Some(AuditReport { tried: Some((1, problem.map(str::to_owned))), ..AuditReport::default() });
         let name = |name: &str, tried| (name.to_owned(), tried);
         let both = run([report(None), report(Some("no such folder"))]).await;
         assert_eq!(both, [name("a", AuditTrialResult::Works), name("b", AuditTrialResult::Fails("no such folder".to_owned()))].into());
-        assert_eq!(run([Some(None), None]).await, [name("a", AuditTrialResult::Unknown("unsupported by its version".to_owned()))].into());
+        assert_eq!(run([report(None), None]).await, [name("a", AuditTrialResult::Works)].into());
         assert!(AuditTrialBroadcast::default().run("file", &BTreeMap::new()).await.is_empty(), "no secondary is connected");
     }
 }

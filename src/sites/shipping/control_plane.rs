@@ -24,6 +24,11 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// # Errors
     /// With a text for the status. The stream is closed then, because the primary might send what the secondary's filter denies.
     fn site_report(&self) -> Result<Bytes, String>;
+    /// Of a secondary: checks its primary, before the greeting.
+    ///
+    /// # Errors
+    /// With a text for the status.
+    async fn admit_primary(&self) -> Result<(), String>;
     /// Of a primary: checks the description of the secondary `id`, before its stream displaces an open one.
     ///
     /// # Errors

@@ -71,8 +71,8 @@ use coffer_raft as raft;
 use coffer_rules::SyncStatus;
 use coffer_state_machine::{ApplyOutcome, Command, ReplicationRole, SyncState, WalLog};
 use coffer_storage::StateStore;
+use coffer_types::url_of;
 use coffer_types::{Clock, Generation, Position, RowKey, WalIndex};
-use coffer_types::{Feature, url_of};
 use link::Link;
 use primary::retention::Pins;
 use status::Status;
@@ -334,16 +334,6 @@ impl ReplicationHandle {
     /// Of a primary: notifies of each new acknowledgement.
     pub fn watch_acknowledgements(&self) -> watch::Receiver<()> {
         self.shared.acknowledgements.subscribe()
-    }
-
-    /// Of a primary: whether a secondary has reported since this node became active that it supports `feature`.
-    pub fn has_feature(&self, secondary_id: &str, feature: Feature) -> bool {
-        self.shared.status.has_feature(secondary_id, feature)
-    }
-
-    /// Of a primary: reports whether a secondary has greeted with a version without paths filters.
-    pub fn lacks_filters(&self, secondary_id: &str) -> bool {
-        self.shared.status.lacks_filters(secondary_id)
     }
 
     /// Of a primary: has its secondaries test an audit device. Returns the results of connected ones, by name.

@@ -28,9 +28,7 @@ pub enum FromSecondary {
         api_addr: String,
         /// Cluster address of the secondary's active node, for the primary's status.
         cluster_addr: String,
-        /// Whether the secondary's version supports filters.
-        has_filters: bool,
-        /// The secondary's description, as encoded by the layer above; empty if its version sends none.
+        /// The secondary's description, as encoded by the layer above.
         site: Bytes,
     },
     /// Acknowledges that all records up to a position are committed in the secondary's Raft group.
@@ -56,12 +54,10 @@ pub enum FromSecondary {
     Heartbeat {
         /// The secondary's wall time.
         sent: Timestamp,
-        /// State of the secondary's audit devices; `None` if its version does not report it.
-        audit: Option<AuditReport>,
+        /// State of the secondary's audit devices.
+        audit: AuditReport,
         /// Number of writes that the primary lacked and that wait for an operator.
         diverged_writes: u64,
-        /// Features that the secondary supports and that change shared rows.
-        features: Vec<String>,
     },
 }
 
@@ -87,7 +83,7 @@ pub enum FromPrimary {
         generation: Generation,
         /// The primary's current position.
         position: Position,
-        /// The primary's timelines, as encoded by the layer above; empty if its version does not send them.
+        /// The primary's timelines, as encoded by the layer above.
         timelines: Bytes,
     },
     /// First response: records cannot follow, so the secondary must compare its rows with the stream's read view.
@@ -98,15 +94,13 @@ pub enum FromPrimary {
         generation: Generation,
         /// The position of the read view.
         snapshot: Position,
-        /// Promotions in the replication set, as encoded by the layer above; empty if the primary's version does not send them.
+        /// Promotions in the replication set, as encoded by the layer above.
         promotions: Bytes,
         /// As in [`Self::Streaming`].
         timelines: Bytes,
         /// Of a DR primary: its state besides rows at the snapshot.
         state: Option<Box<DrState>>,
-        /// Whether the primary's version compares [`PageHashes::Ranges`].
-        compares_ranges: bool,
-        /// The oldest position of the stream's log that the primary retains; zero if its version does not send it.
+        /// The oldest position of the stream's log that the primary retains.
         history_start: WalIndex,
     },
     /// Complete records, in order.

@@ -15,26 +15,21 @@ pub const FAN_OUT: usize = 16;
 /// Hash of consecutive pages; zero if all of them are empty, so that the link compresses it.
 pub type PartHash = [u8; 16];
 
-/// Hashes that a secondary sends to be compared.
+/// Hashes of the parts of some ranges, which a secondary sends to be compared.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PageHashes {
-    /// The sums of all pages, for a primary that does not compare ranges.
-    All(Vec<PageSum>),
-    /// Hashes of the parts of some ranges.
-    Ranges {
-        /// Number of the request in its comparison, from one. The response repeats it.
-        round: u32,
-        /// Number of pages in a part.
-        part_pages: usize,
-        /// The first page of each range, with the hashes of its parts.
-        ranges: Vec<(PageId, [PartHash; FAN_OUT])>,
-    },
+pub struct PageHashes {
+    /// Number of the request in its comparison, from one. The response repeats it.
+    pub round: u32,
+    /// Number of pages in a part.
+    pub part_pages: usize,
+    /// The first page of each range, with the hashes of its parts.
+    pub ranges: Vec<(PageId, [PartHash; FAN_OUT])>,
 }
 
 /// The primary's response to [`PageHashes`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Differences {
-    /// The round of the request; zero for [`PageHashes::All`].
+    /// The round of the request.
     pub round: u32,
     /// The first page of each part that differs.
     pub pages: Vec<PageId>,
@@ -43,35 +38,19 @@ pub struct Differences {
 impl PageHashes {
     /// Reports whether the hashes cover existing pages only, and at most all of them.
     pub fn is_valid(&self) -> bool {
-        match self {
-            Self::All(sums) => sums.len() == PAGES,
-            Self::Ranges { part_pages, ranges, .. } => {
-                let range_pages = part_pages.saturating_mul(FAN_OUT);
-                (1..=PAGES).contains(&range_pages)
-                    && ranges.len() <= PAGES / range_pages
-                    && ranges.iter().all(|(first, _)| usize::from(first.0) + range_pages <= PAGES)
-            }
-        }
+        let range_pages = self.part_pages.saturating_mul(FAN_OUT);
+        (1..=PAGES).contains(&range_pages)
+            && self.ranges.len() <= PAGES / range_pages
+            && self.ranges.iter().all(|(first, _)| usize::from(first.0) + range_pages <= PAGES)
     }
 
     /// Compares the hashes with the sums of all pages of this cluster.
     pub fn compare(&self, sums: &[PageSum]) -> Differences {
-        match self {
-            Self::All(theirs) => {
-                let pages = (0..=u16::MAX).zip(sums.iter().zip(theirs)).filter(|(_, (ours, theirs))| ours != theirs);
-                Differences { round: 0, pages: pages.map(|(page, _)| PageId(page)).collect() }
-            }
-            Self::Ranges { round, part_pages, ranges } => {
-                let differing = ranges.iter().flat_map(|(first, theirs)| {
-                    let ours = part_hashes(sums, *first, *part_pages);
-                    (first.0..=u16::MAX)
-                        .step_by(*part_pages)
-                        .zip(ours.into_iter().zip(*theirs))
-                        .filter(|(_, (ours, theirs))| ours != theirs)
-                });
-                Differences { round: *round, pages: differing.map(|(page, _)| PageId(page)).collect() }
-            }
-        }
+        let differing = self.ranges.iter().flat_map(|(first, theirs)| {
+            let ours = part_hashes(sums, *first, self.part_pages);
+            (first.0..=u16::MAX).step_by(self.part_pages).zip(ours.into_iter().zip(*theirs)).filter(|(_, (ours, theirs))| ours != theirs)
+        });
+        Differences { round: self.round, pages: differing.map(|(page, _)| PageId(page)).collect() }
     }
 }
 
@@ -126,7 +105,7 @@ impl RangeSearch {
     fn split(&mut self, firsts: Vec<PageId>) -> PageHashes {
         self.part_pages /= FAN_OUT;
         let ranges = firsts.into_iter().map(|first| (first, part_hashes(&self.sums, first, self.part_pages))).collect();
-        PageHashes::Ranges { round: self.round, part_pages: self.part_pages, ranges }
+        PageHashes { round: self.round, part_pages: self.part_pages, ranges }
     }
 }
 
@@ -150,8 +129,7 @@ mod tests {
         let mut request = search.begin(ours);
         loop {
             assert!(request.is_valid());
-            let PageHashes::Ranges { ranges, .. } = &request else { panic!("expected ranges") };
-            bytes.push(ranges.len() * FAN_OUT * size_of::<PartHash>());
+            bytes.push(request.ranges.len() * FAN_OUT * size_of::<PartHash>());
             let response = request.compare(theirs);
             let step = search.step(response.clone()).unwrap();
             assert_eq!(search.step(response), None, "a repeated response is ignored");
@@ -171,7 +149,8 @@ mod tests {
         #[test]
         fn ranges_find_the_same_pages_as_all_sums(ours in some_pages(), theirs in some_pages()) {
             let (ours, theirs) = (sums(&ours), sums(&theirs));
-            prop_assert_eq!(search(ours.clone(), &theirs).0, PageHashes::All(ours).compare(&theirs).pages);
+            let differing = (0..=u16::MAX).filter(|page| ours[usize::from(*page)] != theirs[usize::from(*page)]).map(PageId);
+            prop_assert_eq!(search(ours.clone(), &theirs).0, Vec::from_iter(differing));
         }
     }
 
@@ -197,7 +176,7 @@ mod tests {
     fn ranges_beyond_the_pages_are_invalid() {
         let is_valid = |part_pages, firsts: &[u16]| {
             let ranges = firsts.iter().map(|first| (PageId(*first), Default::default())).collect();
-            PageHashes::Ranges { round: 1, part_pages, ranges }.is_valid()
+            PageHashes { round: 1, part_pages, ranges }.is_valid()
         };
         assert!(is_valid(4096, &[0]) && is_valid(1, &[65_520]));
         assert!(!is_valid(0, &[0]) && !is_valid(usize::MAX, &[0]) && !is_valid(1, &[65_521]) && !is_valid(4096, &[0, 0]));

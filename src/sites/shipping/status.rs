@@ -14,7 +14,7 @@ use super::freshness::LagTracker;
 use super::primary::session::HEARTBEAT;
 use super::secondary::applier::Phase;
 use coffer_rules::SyncStatus;
-use coffer_types::{Feature, Generation, Position, Timestamp, WalIndex};
+use coffer_types::{Generation, Position, Timestamp, WalIndex};
 
 /// Silence after which a heartbeat is missing, so the copy may lack newer writes. Half a second longer than the interval, to tolerate
 /// network jitter.
@@ -83,10 +83,6 @@ pub struct PeerStatus {
     pub audit: AuditReport,
     /// Of a secondary: number of writes that this primary lacks and that wait for an operator there.
     pub diverged_writes: u64,
-    /// Of a secondary: features that it supports.
-    pub features: Vec<String>,
-    /// Of a secondary: whether it has greeted with a version without paths filters.
-    pub lacks_filters: bool,
     /// Of a secondary: its last acknowledgement while it streamed.
     pub acknowledgement: Option<Acknowledgement>,
 }
@@ -301,15 +297,6 @@ impl Status {
         let inner = self.inner();
         let peer = inner.secondaries.get(id)?;
         Some(Acknowledgement { is_streaming: peer.is_linked(now) && peer.word == word_of(Phase::Streaming), ..peer.acknowledgement? })
-    }
-
-    /// Of a primary: whether a secondary has reported since this node became active that it supports `feature`.
-    pub fn has_feature(&self, id: &str, feature: Feature) -> bool {
-        self.inner().secondaries.get(id).is_some_and(|peer| feature.is_among(&peer.features))
-    }
-
-    pub(super) fn lacks_filters(&self, id: &str) -> bool {
-        self.inner().secondaries.get(id).is_some_and(|peer| peer.lacks_filters)
     }
 
     /// Of a primary: number of secondaries with a working link.

@@ -107,6 +107,9 @@ impl ControlPlane for TestRecord {
     fn site_report(&self) -> Result<Bytes, String> {
         Ok(Bytes::from_static(b"report"))
     }
+    async fn admit_primary(&self) -> Result<(), String> {
+        Ok(())
+    }
     fn admit(&self, _: &str, _: &[u8]) -> Result<(), String> {
         Ok(())
     }
@@ -544,7 +547,6 @@ async fn opened(primary: &Cluster) -> (BoxFuture<'_, ()>, impl Sized + use<>) {
         filling: false,
         api_addr: String::new(),
         cluster_addr: String::new(),
-        has_filters: true,
         site: Bytes::from_static(b"report"),
     };
     say.send(hello).await.unwrap();

@@ -25,11 +25,11 @@ use super::types::{MemberInfo, Payload, Types};
 use super::{
     CommitError, Consensus, Member, MembershipError, PeerContacts, RaftStatus, StabilizationTime, StaleReadError, membership, metrics,
 };
-use crate::NodeFeatures;
 use coffer_pool::run_blocking;
 use coffer_state_machine::{ApplyOutcome, Command, DrCommand, encode_command};
 use coffer_storage::StateStore;
 use coffer_types::limits::{BATCH_BYTES_MAX, COMMIT_TIMEOUT, ENTRY_OVERHEAD_BYTES_MAX};
+use coffer_types::release::Release;
 use coffer_types::{NodeId, Term};
 
 /// The only node of a new group is elected at once. The limit is for very slow disks.
@@ -258,8 +258,18 @@ impl Consensus for Raft {
         self.transfer_leadership(transfer_target).await
     }
 
-    async fn features_of_others(&self, time_limit: Duration) -> Vec<NodeFeatures> {
-        self.receiver.latency_monitor.features_of_others(time_limit).await
+    async fn releases_of_others(&self, time_limit: Duration) -> Vec<(String, Option<Release>)> {
+        let others: Vec<(u64, Member)> = {
+            let metrics = self.raft.metrics();
+            let now = metrics.borrow_watched();
+            let nodes = now.membership_config.membership().nodes();
+            nodes.filter(|(id, _)| **id != now.id).map(|(id, info)| (*id, info.member.clone())).collect()
+        };
+        let query = async |(id, member): (u64, Member)| {
+            let release = self.receiver.release_gate.query(NodeId(id), &member, time_limit).await.ok();
+            (member.name, release)
+        };
+        futures::future::join_all(others.into_iter().map(query)).await
     }
 
     async fn shutdown(&self) {

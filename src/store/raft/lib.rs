@@ -17,6 +17,7 @@ mod network;
 pub mod properties;
 mod proposals;
 mod recovery;
+mod release;
 mod service;
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod single_node;
@@ -38,7 +39,6 @@ pub use fatal::install_panic_abort;
 pub use fatal::simulated;
 pub use handle::Raft;
 pub use log::disk;
-pub use log::downgrade_guard::{EarliestRelease, set_downgrade_guard};
 pub use log::writer::LogCounts;
 pub use membership::promotion::StabilizationTime;
 pub use network::contact::{PeerContact, PeerContacts};
@@ -49,16 +49,8 @@ pub use single_node::SingleNodeLog;
 
 use coffer_state_machine::{AppliedEntry, ApplyOutcome, Command};
 use coffer_types::limits::BATCH_BYTES_MAX;
+use coffer_types::release::Release;
 use coffer_types::{Index, NodeId, Term};
-
-/// The features of another node of the group.
-#[derive(Clone, Debug)]
-pub struct NodeFeatures {
-    /// The name of the node.
-    pub node: String,
-    /// The names of its features; `None` if the node doesn't respond.
-    pub features: Option<Vec<String>>,
-}
 
 /// A node of the Raft group.
 #[derive(Clone, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
@@ -202,7 +194,7 @@ pub trait Consensus: Send + Sync + 'static {
     /// index from the leader, with one message for all calls that wait at that time.
     ///
     /// # Errors
-    /// If the leader can't be reached, runs an earlier version, or this node is too far behind.
+    /// If the leader can't be reached, or this node is too far behind.
     async fn read_index(&self) -> Result<(), StaleReadError>;
     /// Returns the status of the group. The receiver is notified of changes.
     fn status(&self) -> watch::Receiver<RaftStatus>;
@@ -245,8 +237,8 @@ pub trait Consensus: Send + Sync + 'static {
     /// # Errors
     /// If no other voter can take over.
     async fn hand_over(&self) -> Result<(), MembershipError>;
-    /// Queries the features of all other nodes, and waits at most `time_limit` for them.
-    async fn features_of_others(&self, time_limit: Duration) -> Vec<NodeFeatures>;
+    /// Queries all other nodes, and waits at most `time_limit`. Returns their names and releases: `None` if a node doesn't respond.
+    async fn releases_of_others(&self, time_limit: Duration) -> Vec<(String, Option<Release>)>;
     /// Leaves the group's communication cleanly. The node stays a member.
     async fn shutdown(&self);
 }

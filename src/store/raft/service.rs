@@ -38,6 +38,7 @@ use super::network::transport::Transport;
 use super::recovery::apply_peers_file;
 use super::recovery::fence::Fence;
 use super::recovery::unrecovered_writes::{UnrecoveredWrites, recovery_points};
+use super::release::ReleaseGate;
 use super::types::Types;
 use super::{ApplyObserver, Member, RaftStatus};
 use coffer_pool::run_blocking;
@@ -198,6 +199,7 @@ pub async fn start(
     let (round_trips, stall) = (RoundTrips::default(), options.heartbeat_interval * 10);
     let (leader_lease, addresses) = (LeaderLease::new(options.election_timeout.1), Addresses::default());
     let coalescer = AppendCoalescer::default();
+    let release_gate = ReleaseGate::new(transport.clone(), store.clone(), stall);
     let network = Network {
         transport: transport.clone(),
         me,
@@ -208,6 +210,7 @@ pub async fn start(
         leader_lease: leader_lease.clone(),
         addresses: addresses.clone(),
         coalescer: coalescer.clone(),
+        release_gate: release_gate.clone(),
         applied: last_applied.clone(),
     };
 
@@ -232,6 +235,7 @@ pub async fn start(
         log: log_control.clone(),
         addresses: addresses.clone(),
         fence: Arc::new(Fence { raft: raft.clone(), log: log_control.clone(), said: LogRateLimit::default() }),
+        release_gate: release_gate.clone(),
         catch_up: catch_up.clone(),
         snapshot_store,
         gate: Arc::new(RwLock::new(())),
@@ -287,6 +291,7 @@ pub async fn start(
         stabilization_time.clone(),
     );
     let (member, api_hosts, folder) = (options.member.clone(), options.api_hosts.clone(), options.folder.clone());
+    let guard = tokio::spawn(release_gate.clone().raise_guard(options.disk.clone(), folder.clone(), last_applied.clone()));
     let compaction = Compaction { raft: raft.clone(), store: store.clone(), log: log_control.clone(), options };
     let removal = tokio::spawn(pause_while_removed(raft.clone(), status.clone(), compaction.options.heartbeat_interval));
     let latency_task = tokio::spawn(latency_monitor.watch(round_trips.clone(), transfer_target));
@@ -295,7 +300,7 @@ pub async fn start(
     let mut tasks =
         vec![elections, watching, removal, latency_task, quorum, space, tokio::spawn(compaction.run()), tokio::spawn(succession.run())];
     let (counter, unrecovered_writes) = UnrecoveredWrites::new(transport.clone(), status.clone(), log_control.clone(), folder);
-    tasks.push(tokio::spawn(counter.run()));
+    tasks.extend([guard, tokio::spawn(release_gate.check_leaders(status.clone())), tokio::spawn(counter.run())]);
     let follower_reads = FollowerReads::new(raft.clone(), transport.clone(), last_applied);
     if let Some(me) = member {
         let announcer = Announcer {

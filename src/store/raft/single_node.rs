@@ -8,14 +8,12 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::{
-    ApplyObserver, CommitError, Consensus, Member, MembershipError, NodeFeatures, Peer, PeerContact, PeerContacts, RaftStatus,
-    StaleReadError,
-};
+use crate::{ApplyObserver, CommitError, Consensus, Member, MembershipError, Peer, PeerContact, PeerContacts, RaftStatus, StaleReadError};
 use coffer_state_machine::{ApplyOutcome, Command, StateOverlay, apply};
 use coffer_storage::restore::restore;
 use coffer_storage::{StateStore, StoreStateReader};
 use coffer_types::limits::BATCH_BYTES_MAX;
+use coffer_types::release::Release;
 use coffer_types::{Index, NodeId, Term};
 
 /// A single-node log: entries are committed and applied when they are proposed.
@@ -198,7 +196,7 @@ impl Consensus for SingleNodeLog {
     async fn hand_over(&self) -> Result<(), MembershipError> {
         Err(MembershipError::Busy("one node".to_owned()))
     }
-    async fn features_of_others(&self, _: Duration) -> Vec<NodeFeatures> {
+    async fn releases_of_others(&self, _: Duration) -> Vec<(String, Option<Release>)> {
         Vec::new()
     }
     async fn shutdown(&self) {}

@@ -17,6 +17,7 @@ use tempfile::TempDir;
 
 use super::apply::adapter::stored_state;
 use super::network::transport::{RaftRpc, Receiver, Transport, TransportError};
+use super::network::wire::{RELEASE_REQUEST, decode_vote_request, encode};
 use super::types::{AppendRequest, Entry, Vote, index_of, log_id};
 use super::{ApplyObserver, Consensus, Member, Raft, RaftConfig, start};
 use coffer_state_machine::{AppliedEntry, ApplyOutcome, Batch, Command, Op, PageSum};
@@ -39,6 +40,8 @@ pub struct Wires {
     pub latency_requests: usize,
     /// Duration of sending a snapshot.
     pub snapshots_take: Duration,
+    /// Nodes that report these names as their release, and none in their vote requests.
+    pub releases: HashMap<NodeId, &'static [&'static str]>,
 }
 
 /// Kinds of delayed messages.
@@ -104,6 +107,12 @@ impl Transport for MemTransport {
             _ => {}
         }
         self.travel(to).await;
+        let releases = self.wires.lock().releases.clone();
+        let message = match call {
+            RaftRpc::Ping if message == RELEASE_REQUEST && releases.contains_key(&to) => return Ok(encode(&releases[&to])),
+            RaftRpc::Vote | RaftRpc::PreVote if releases.contains_key(&self.me) => encode(&decode_vote_request(&message).unwrap().0),
+            _ => message,
+        };
         let response = receiver.call(call, message).await.map_err(TransportError::Broken);
         if matches!(call, RaftRpc::Vote | RaftRpc::PreVote) {
             self.pass(to, self.me, MessageDirection::Votes).await;
@@ -231,17 +240,22 @@ impl Group {
     /// Starts three voters.
     pub async fn of_three(location: StateLocation, tune: fn(&mut RaftConfig)) -> Self {
         let mut group = Self { wires: Arc::default(), nodes: Vec::new(), tune };
+        group.form(location).await;
+        group
+    }
+
+    /// Starts three voters in an empty group.
+    pub async fn form(&mut self, location: StateLocation) {
         for number in 1..=3 {
-            group.add_node(NodeId(number), location).await;
+            self.add_node(NodeId(number), location).await;
         }
-        group.nodes[0].raft().bootstrap(member(NodeId(1))).await.unwrap();
+        self.nodes[0].raft().bootstrap(member(NodeId(1))).await.unwrap();
         for number in 2..=3 {
-            group.nodes[0].raft().add_peer(NodeId(number), member(NodeId(number)), true).await.unwrap();
+            self.nodes[0].raft().add_peer(NodeId(number), member(NodeId(number)), true).await.unwrap();
         }
-        for node in &group.nodes {
+        for node in &self.nodes {
             wait_until(node, |status| status.peers.iter().filter(|peer| peer.is_voter).count() == 3).await;
         }
-        group
     }
 
     pub async fn add_node(&mut self, id: NodeId, location: StateLocation) {

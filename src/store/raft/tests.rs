@@ -1,6 +1,7 @@
 //! Tests of a Raft group with three nodes in one process.
 
 mod latency;
+mod release;
 
 use std::collections::BTreeSet;
 use std::path::Path;

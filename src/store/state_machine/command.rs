@@ -51,10 +51,9 @@ pub enum Command {
         /// The generation of the sender.
         generation: Generation,
     },
-    /// Replaces all shared and local rows by those of a backup. Older builds cannot apply this command, so it is proposed only if every
-    /// node knows it.
+    /// Replaces all shared and local rows by those of a backup.
     Restore(Restore),
-    /// A command of disaster recovery replication. Older builds cannot apply it.
+    /// A command of disaster recovery replication.
     Dr(DrCommand),
 }
 

@@ -9,18 +9,13 @@ mod deny {
 mod hvac;
 mod jepsen;
 mod released {
-    mod logins;
-    mod plugins {
-        mod catalog;
-    }
-    mod upgrade;
-}
-mod released_failover {
     mod alone {
-        mod downgrade;
         mod jepsen;
         mod mixed;
         mod upgrade;
     }
+    mod floor;
+    mod logins;
+    mod upgrade;
 }
 mod terraform;

@@ -1,13 +1,18 @@
-//! Programs of earlier releases. `COFFER_RELEASED` and `COFFER_RELEASED_FAILOVER` select other ones.
+//! The program of the previous release.
 
 use std::path::PathBuf;
 
-/// Returns the program in `variable`, or else the one that `scripts/released.sh` has built from `commit`.
-pub fn program_of(variable: &str, commit: &str) -> Option<PathBuf> {
-    let built = coffer_testkit::cache().join(format!("released/coffer-{commit}"));
-    std::env::var_os(variable).map(PathBuf::from).or_else(|| built.exists().then_some(built))
+use coffer_testkit::cluster::Cluster;
+
+/// Returns the program in `COFFER_RELEASED`, or else the one that `scripts/released.sh` has built.
+pub fn released() -> PathBuf {
+    let built = coffer_testkit::cache().join("released/coffer-1ca6827");
+    coffer_testkit::require("released", std::env::var_os("COFFER_RELEASED").map(PathBuf::from).or_else(|| built.exists().then_some(built)))
 }
 
-pub fn released() -> PathBuf {
-    coffer_testkit::require("released", program_of("COFFER_RELEASED", "3a83311"))
+/// Restarts a node with this build, and unseals it.
+pub fn upgrade_node(cluster: &mut Cluster, node: usize, keys: &[String]) {
+    cluster.nodes[node].terminate();
+    cluster.nodes[node].program = coffer_testkit::cluster::program();
+    cluster.restart(node, keys);
 }

@@ -104,12 +104,11 @@ pub fn set_member(txn: &mut Txn, group: &str, entity: &str, is_member: bool) -> 
     Ok(())
 }
 
-/// Replaces a group's entities. The caller must write the group's row too, so that concurrent replacements conflict. Reports whether
-/// the change is staged.
+/// Replaces a group's entities. The caller must write the group's row too, so that concurrent replacements conflict.
 ///
 /// # Errors
 /// With a text for the client, if an entity doesn't exist, or the change is too large.
-pub fn set_members(txn: &mut Txn, group: &str, entities: &[String]) -> Result<bool, EngineError> {
+pub fn set_members(txn: &mut Txn, group: &str, entities: &[String]) -> Result<(), EngineError> {
     let requested: BTreeSet<String> = entities.iter().cloned().collect();
     let existing = BTreeSet::from_iter(members(txn, group)?);
     let changed: Vec<&String> = requested.symmetric_difference(&existing).collect();
@@ -133,7 +132,7 @@ pub fn set_members(txn: &mut Txn, group: &str, entities: &[String]) -> Result<bo
     } else {
         changed.iter().try_for_each(|entity| set_member(txn, group, entity, requested.contains(*entity)))?;
     }
-    Ok(is_staged)
+    Ok(())
 }
 
 fn stage(txn: &mut Txn, group: &str, changed: &[&String], members: &BTreeSet<String>) -> Result<(), BarrierError> {

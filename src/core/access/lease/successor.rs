@@ -202,7 +202,7 @@ mod tests {
         fn is_streaming(&self, _: &str) -> bool {
             false
         }
-        async fn require_of_secondaries(&self, _: coffer_types::Feature) -> Result<(), EngineError> {
+        async fn require_of_secondaries(&self, _: crate::base::NodeCheck) -> Result<(), EngineError> {
             Ok(())
         }
         async fn confirm(&self) -> Result<(), EngineError> {

@@ -33,7 +33,6 @@ pub fn accessor(entropy: &dyn Entropy, home_mount: Option<&str>, namespace: &Nam
 
 /// Returns the key of a token's row.
 pub fn token_key(salt: &MacKey, token: &str) -> String {
-    // The suffix also keeps nodes of earlier versions from taking the token for one of the root namespace.
     namespace(token).add_suffix(salt.sign_hex(token.as_bytes()))
 }
 

@@ -3,10 +3,11 @@
 use serde_json::json;
 
 use super::HistoryApi;
+use crate::base::NodeCheck;
 use crate::history::{HistoryConfig, SCOPES};
 use coffer_barrier::Txn;
 use coffer_sdk::{Call, EngineError, Field, FieldType, Reply};
-use coffer_types::{Feature, Scope, Ttl};
+use coffer_types::{Scope, Ttl};
 
 const BYTES_MIN: u64 = 1 << 20;
 
@@ -47,11 +48,10 @@ pub(super) async fn write(api: &HistoryApi, call: &Call<'_>, txn: &mut Txn) -> R
     }
     let mut reply = Reply::empty();
     if config.is_enabled() && !before.is_enabled() {
-        // An earlier release would leave gaps in the history, and delete the rows of disabled mounts.
-        api.context.require_feature(Feature::History).await?;
+        api.context.require_all_nodes(NodeCheck::Responds).await?;
         let retention = Ttl(config.retention_secs);
         reply = reply.warn(format!("Overwritten and deleted data now remains for {retention}, unless it is destroyed or purged."));
     }
-    api.history.configure(txn, config).await?;
+    api.history.configure(txn, config)?;
     Ok(reply)
 }

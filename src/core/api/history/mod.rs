@@ -159,7 +159,7 @@ impl HistoryApi {
             let start = self.history.start(&catalog.reader, scope)?;
             starts.push((subject.to_owned(), start.time()));
             match catalog.reader.full_start(scope)? {
-                None => gaps.push(format!("The history of {subject} lacks configurations until all nodes have been upgraded from 0.2.0.")),
+                None => gaps.push(format!("The history of {subject} has no configurations yet.")),
                 Some(full) if full > start => starts.push((format!("configurations in {subject}"), full.time())),
                 Some(_) => {}
             }

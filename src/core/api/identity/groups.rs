@@ -6,13 +6,13 @@ use super::{COMMON, ID, IdentityApi, NAME, list_names, list_or_null, metadata_in
 use crate::access::identity::groups::{delete_group, set_member_groups};
 use crate::access::identity::members::{members, set_members};
 use crate::access::identity::rows::{GroupRow, made_up_name, or_null, page_below, put_group};
-use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
+use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, identity_keys as keys};
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_uuid;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, PAGE_FIELDS, ReadScope, Reply};
-use coffer_types::{Feature, NamespaceId, Timestamp, object};
+use coffer_types::{NamespaceId, Timestamp, object};
 
 type Endpoint = SystemEndpoint<GroupApi>;
 
@@ -35,21 +35,16 @@ const MEMBERS: &[Field] = &[
 ];
 
 static ENDPOINTS: &[Endpoint] = &[
-    Endpoint::new(
-        "group",
-        &[Update],
-        "Creates or updates a group.",
-        AsyncHandler(|api, call, txn| Box::pin(write_by_fields(api, call, txn))),
-    )
-    .fields(Fields::Typed(&[&[ID, NAME], COMMON, MEMBERS]))
-    .id("group-create"),
+    Endpoint::new("group", &[Update], "Creates or updates a group.", SyncHandler(write_by_fields))
+        .fields(Fields::Typed(&[&[ID, NAME], COMMON, MEMBERS]))
+        .id("group-create"),
     Endpoint::new("group/id", &[List], "Lists the ids of all groups.", SyncHandler(|api, call, txn| api.list(call, txn)))
         .reads(ReadScope::Transaction)
         .id("group-list-by-id"),
     Endpoint::new("group/id/:id", &[Read], "Reads a group.", SyncHandler(|api, call, txn| api.read(txn, by_id(call))))
         .reads(ReadScope::Transaction)
         .id("group-read-by-id"),
-    Endpoint::new("group/id/:id", &[Update], "Updates a group.", AsyncHandler(|api, call, txn| Box::pin(write_by_id(api, call, txn))))
+    Endpoint::new("group/id/:id", &[Update], "Updates a group.", SyncHandler(write_by_id))
         .fields(Fields::Typed(&[&[NAME], COMMON, MEMBERS]))
         .id("group-update-by-id"),
     Endpoint::new("group/id/:id", &[Delete], "Deletes a group.", SyncHandler(|_, call, txn| delete(call, txn, by_id(call))))
@@ -66,14 +61,9 @@ static ENDPOINTS: &[Endpoint] = &[
     )
     .reads(ReadScope::Transaction)
     .id("group-read-by-name"),
-    Endpoint::new(
-        "group/name/*name",
-        &[Update],
-        "Creates or updates a group.",
-        AsyncHandler(|api, call, txn| Box::pin(write_by_name(api, call, txn))),
-    )
-    .fields(Fields::Typed(&[COMMON, MEMBERS]))
-    .id("group-update-by-name"),
+    Endpoint::new("group/name/*name", &[Update], "Creates or updates a group.", SyncHandler(write_by_name))
+        .fields(Fields::Typed(&[COMMON, MEMBERS]))
+        .id("group-update-by-name"),
     Endpoint::new(
         "group/name/*name",
         &[Delete],
@@ -104,18 +94,18 @@ fn names(_: &GroupApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineEr
     list_names(call, txn, &keys::group_names(&call.mount.namespace.id), keys::group)
 }
 
-async fn write_by_fields(api: &GroupApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+fn write_by_fields(api: &GroupApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let id = call.data().text("id")?.filter(|id| !id.is_empty());
-    write(api, call, txn, id, name_in(call)?).await
+    write(api, call, txn, id, name_in(call)?)
 }
 
-async fn write_by_id(api: &GroupApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-    write(api, call, txn, by_id(call), name_in(call)?).await
+fn write_by_id(api: &GroupApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+    write(api, call, txn, by_id(call), name_in(call)?)
 }
 
 /// The path alone selects the group, because policies grant access by path.
-async fn write_by_name(api: &GroupApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-    write(api, call, txn, None, Some(call.captures.get("name").to_owned())).await
+fn write_by_name(api: &GroupApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+    write(api, call, txn, None, Some(call.captures.get("name").to_owned()))
 }
 
 fn delete(call: &Call<'_>, txn: &mut Txn, id: Option<String>) -> Result<Reply, EngineError> {
@@ -127,7 +117,7 @@ fn delete(call: &Call<'_>, txn: &mut Txn, id: Option<String>) -> Result<Reply, E
 }
 
 /// Updates the group `id`. Without an id, creates or updates the group `name`.
-async fn write(api: &GroupApi, call: &Call<'_>, txn: &mut Txn, id: Option<String>, name: Option<String>) -> Result<Reply, EngineError> {
+fn write(api: &GroupApi, call: &Call<'_>, txn: &mut Txn, id: Option<String>, name: Option<String>) -> Result<Reply, EngineError> {
     let data = call.data();
     let existing: Option<GroupRow> = match (&id, &name) {
         (Some(id), _) => Some(txn.get_json(&keys::group(id))?.ok_or_else(|| EngineError::invalid("invalid group ID"))?),
@@ -178,10 +168,7 @@ async fn write(api: &GroupApi, call: &Call<'_>, txn: &mut Txn, id: Option<String
     }
     if let Some(entities) = entities.filter(|_| !row.is_external) {
         api.check_foreign(call, "entity", &entities)?;
-        let is_staged = set_members(txn, &row.id, &entities)?;
-        if is_staged {
-            api.0.context.require_feature(Feature::BulkChanges).await?;
-        }
+        set_members(txn, &row.id, &entities)?;
     }
     if let Some(groups) = groups.filter(|_| !row.is_external) {
         api.check_foreign(call, "group", &groups)?;

@@ -28,7 +28,7 @@ use crate::access::MountInfo;
 use crate::access::identity::IdentityStore;
 use crate::access::identity::rows::{AliasRow, or_null, page_below};
 use crate::access::mfa::Mfa;
-use crate::base::{NodeContext, SystemBackend};
+use crate::base::SystemBackend;
 use crate::mounts::MountTable;
 use coffer_barrier::Txn;
 use coffer_sdk::entity::{Metadata, check_metadata};
@@ -55,8 +55,8 @@ const ALIAS: &[Field] = &[
 ];
 
 /// Returns all APIs at `identity/`.
-pub fn areas(oidc: oidc::OidcApi, mounts: &Arc<MountTable>, mfa: &Arc<Mfa>, context: Arc<NodeContext>) -> Vec<Arc<dyn SystemBackend>> {
-    let api = IdentityApi { identities: oidc.identities.clone(), mounts: mounts.clone(), mfa: mfa.clone(), context };
+pub fn areas(oidc: oidc::OidcApi, mounts: &Arc<MountTable>, mfa: &Arc<Mfa>) -> Vec<Arc<dyn SystemBackend>> {
+    let api = IdentityApi { identities: oidc.identities.clone(), mounts: mounts.clone(), mfa: mfa.clone() };
     let mut areas: Vec<Arc<dyn SystemBackend>> = vec![
         Arc::new(entities::EntityApi(api.clone())),
         Arc::new(aliases::EntityAliasApi(api.clone())),
@@ -78,7 +78,6 @@ pub struct IdentityApi {
     identities: Arc<IdentityStore>,
     mounts: Arc<MountTable>,
     mfa: Arc<Mfa>,
-    context: Arc<NodeContext>,
 }
 
 impl IdentityApi {

@@ -12,14 +12,14 @@ use serde_json::{Map, Value, json};
 
 use super::deletion_protection;
 use crate::access::quota;
-use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
+use crate::base::SystemHandler::SyncHandler;
 use crate::base::{NamespaceRow, NodeContext, SystemApi, SystemEndpoint, keys};
 use crate::mounts::{MountTable, change_epoch};
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_base62;
 use coffer_sdk::Operation::{Delete, List, Patch, Read, Update};
 use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, Reply};
-use coffer_types::{Feature, Namespace, NamespaceId, Scope};
+use coffer_types::{Namespace, NamespaceId, Scope};
 
 type Endpoint = SystemEndpoint<NamespacesApi>;
 
@@ -60,7 +60,7 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint::new("namespaces/*path", &[Read], "Returns a namespace.", SyncHandler(|api, call, _| api.read(call)))
         .reads_mount_table()
         .id("namespaces-read-namespace"),
-    Endpoint::new("namespaces/*path", &[Update], "Creates a namespace.", AsyncHandler(|api, call, txn| Box::pin(api.create(call, txn))))
+    Endpoint::new("namespaces/*path", &[Update], "Creates a namespace.", SyncHandler(NamespacesApi::create))
         .reads_mount_table()
         .fields(Fields::Typed(&[SETTINGS]))
         .id("namespaces-write-namespace"),
@@ -175,7 +175,7 @@ impl NamespacesApi {
         Ok(entry.map_or_else(Reply::not_found, |entry| Reply::data(info(&entry.namespace, &entry.row))))
     }
 
-    async fn create(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+    fn create(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
         let (name, parent) = (name(call)?, &call.mount.namespace);
         check_name(name)?;
         let path = complete(call, name);
@@ -185,10 +185,6 @@ impl NamespacesApi {
         let router = self.mounts.router().map_err(|error| EngineError::Unavailable(error.to_string()))?;
         if let Some(mounted) = router.first_below(&parent.id, parent.relative(&path)) {
             return Err(EngineError::Invalid(format!("new namespace conflicts with existing mount: {}", mounted.mount.local_path())));
-        }
-        // A node of an earlier version would delete the rows of mounts in namespaces.
-        if self.context.namespaces()?.is_empty() {
-            self.context.require_feature(Feature::Namespaces).await?;
         }
         let id = NamespaceId::new(&random_base62(call.mount.entropy.as_ref(), ID_CHARS));
         if self.context.namespaces()?.by_id(&id).is_some() || txn.exists(&keys::namespace_tombstone(&id))? {

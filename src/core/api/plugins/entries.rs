@@ -13,7 +13,6 @@ use crate::set::warn_of_missing;
 use coffer_barrier::Txn;
 use coffer_plugin::{PluginEntry, PluginFile, PluginType};
 use coffer_sdk::{Call, EngineError, FieldData, Reply};
-use coffer_types::Feature;
 
 const NAME_BYTES_MAX: usize = 128;
 const ENTRIES_MAX: usize = 1024;
@@ -108,10 +107,6 @@ pub(super) async fn register(api: &PluginsApi, call: &Call<'_>, txn: &mut Txn) -
     let count = txn.stored_paths(&keys::plugins(), None, ENTRIES_MAX)?.len();
     if count == ENTRIES_MAX && !txn.exists(&keys::plugin(entry.kind, &entry.name, &entry.version))? {
         return Err(EngineError::Invalid(format!("the catalog has {ENTRIES_MAX} entries: deregister versions that are not used")));
-    }
-    // An earlier version would serve the rows of a plugin with the built-in engine of the same name.
-    if count == 0 {
-        api.context.require_feature(Feature::Plugins).await?;
     }
     catalog::put(txn, &entry);
     let entries = slice::from_ref(&entry);

@@ -25,7 +25,7 @@ pub(super) async fn write(api: &QuotasApi, call: &Call<'_>, txn: &mut Txn) -> Re
     let folder = folder(&rule.place)?;
     let row = keys::lease_count_quota(name);
     let existing = api.quotas.begin_change(txn)?;
-    api.check(&existing.lease_counts, name, &rule.place).await?;
+    super::check(&existing.lease_counts, name, &rule.place)?;
     api.quotas.leases.begin(&folder).await?;
     txn.put_json(row, &rule);
     target::written(api, &rule.place, rule.inheritable)

@@ -14,13 +14,13 @@ use std::sync::Arc;
 use crate::access::quota::QuotaManager;
 use crate::access::quota::rules::{QuotaTarget, RuleIndex};
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
-use crate::base::{NodeContext, SystemApi, SystemEndpoint, keys};
+use crate::base::{SystemApi, SystemEndpoint, keys};
 use crate::mounts::MountTable;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, Reply};
 use coffer_types::limits::QUOTAS_MAX;
-use coffer_types::{Feature, KeyPrefix, RowKey};
+use coffer_types::{KeyPrefix, RowKey};
 
 /// `sys/quotas`.
 pub struct QuotasApi {
@@ -28,8 +28,6 @@ pub struct QuotasApi {
     pub quotas: Arc<QuotaManager>,
     /// Validates the paths of quotas.
     pub mounts: Arc<MountTable>,
-    /// The node.
-    pub context: Arc<NodeContext>,
 }
 
 type Endpoint = SystemEndpoint<QuotasApi>;
@@ -77,7 +75,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "quotas/rate-limit/*name",
         &[Update],
         "Creates or updates a rate limit, which limits the requests of each client.",
-        AsyncHandler(|api, call, txn| Box::pin(rate_limit::write(api, call, txn))),
+        SyncHandler(rate_limit::write),
     )
     .fields(Fields::Typed(&[TARGET, rate_limit::FIELDS]))
     .id("rate-limit-quotas-write"),
@@ -143,19 +141,13 @@ fn delete(txn: &mut Txn, row: RowKey) -> Result<Reply, EngineError> {
     Ok(Reply::empty())
 }
 
-impl QuotasApi {
-    /// Refuses a quota beyond the maximum number, and a second one for a target, because only one could apply.
-    async fn check<R: Send + Sync>(&self, existing: &RuleIndex<R>, name: &str, target: &QuotaTarget) -> Result<(), EngineError> {
-        /// Earlier versions read only this many quotas of a type.
-        const EARLIER_MAX: usize = 1000;
-        if let Some(other) = existing.names_at(target).find(|other| *other != name) {
-            return Err(EngineError::invalid(format!("quota rule with similar properties exists under the name {other:?}")));
-        }
-        match existing.len() {
-            _ if existing.get(name).is_some() => Ok(()),
-            EARLIER_MAX => self.context.require_feature(Feature::BulkChanges).await,
-            QUOTAS_MAX.. => Err(EngineError::invalid(format!("the limit of {QUOTAS_MAX} quotas of this type is reached"))),
-            _ => Ok(()),
-        }
+/// Refuses a quota beyond the maximum number, and a second one for a target, because only one could apply.
+fn check<R>(existing: &RuleIndex<R>, name: &str, target: &QuotaTarget) -> Result<(), EngineError> {
+    if let Some(other) = existing.names_at(target).find(|other| *other != name) {
+        return Err(EngineError::invalid(format!("quota rule with similar properties exists under the name {other:?}")));
     }
+    if existing.get(name).is_none() && existing.len() >= QUOTAS_MAX {
+        return Err(EngineError::invalid(format!("the limit of {QUOTAS_MAX} quotas of this type is reached")));
+    }
+    Ok(())
 }

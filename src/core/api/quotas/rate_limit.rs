@@ -50,7 +50,7 @@ fn group_by(data: &FieldData) -> Result<GroupBy, EngineError> {
 }
 
 /// Fields that aren't sent get their defaults.
-pub(super) async fn write(api: &QuotasApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+pub(super) fn write(api: &QuotasApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let (name, data) = (name(call)?, call.data());
     let rate_max = rate(data, "rate")?.ok_or_else(|| EngineError::invalid("'rate' is invalid"))?;
     if data.is_negative("interval") {
@@ -77,7 +77,7 @@ pub(super) async fn write(api: &QuotasApi, call: &Call<'_>, txn: &mut Txn) -> Re
     };
     let row = keys::rate_limit(name);
     let existing = api.quotas.begin_change(txn)?;
-    api.check(&existing.rate_limits, name, &rule.place).await?;
+    super::check(&existing.rate_limits, name, &rule.place)?;
     txn.put_json(row, &rule);
     target::written(api, &rule.place, rule.inheritable)
 }

@@ -1,4 +1,4 @@
-//! The replication set, as far as portable rows and features depend on it. Not here: the implementation (`pipeline::remote`).
+//! The replication set, as far as portable rows and checks of nodes depend on it. Not here: the implementation (`pipeline::remote`).
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use super::WriteError;
 use coffer_barrier::SharedPart;
 use coffer_sdk::EngineError;
 use coffer_storage::ReadView;
-use coffer_types::{Feature, Position};
+use coffer_types::Position;
 
 /// The result of a commit on the primary that has not failed.
 #[derive(Clone, Copy, Debug)]
@@ -48,11 +48,11 @@ pub trait SiteSet: Send + Sync + 'static {
     /// Of a primary: whether the site `id` receives its records.
     fn is_streaming(&self, id: &str) -> bool;
 
-    /// Of a performance or DR primary: checks that its secondaries have `feature`.
+    /// Of a performance or DR primary: runs `check` at its secondaries.
     ///
     /// # Errors
     /// With a text for the operator that names the secondary.
-    async fn require_of_secondaries(&self, feature: Feature) -> Result<(), EngineError>;
+    async fn require_of_secondaries(&self, check: super::NodeCheck) -> Result<(), EngineError>;
 
     /// Of a primary: checks that no stolen site could fetch a new root key in the name of a member.
     ///

@@ -89,6 +89,7 @@ const CORE_ROWS: &[(&str, RowKind<CoreObject>)] = &[
     ("wrapping/", Exempt(InternalKey)),
     ("replication/", Exempt(Replication)),
     ("hold", Exempt(Replication)),
+    ("upgraded/", Exempt(Replication)),
 ];
 
 /// The rows of the scope `Node` that have a history. The others are this cluster's identity, its role and its credentials.

@@ -110,16 +110,13 @@ impl History {
     /// Begins a window after a restore, at a new site, and when history is turned on. Returns the stamp before which no row is needed.
     async fn update_window(&self, scope: Scope) -> Result<(HistoryConfig, Stamp), EngineError> {
         let key = history_keys::window(scope);
-        let epoch = self.config().epoch;
-        let was_full = self.begin()?.get_json::<Window>(&key)?.is_some_and(|window| window.epoch == epoch && window.full_start.is_some());
-        let becomes_full = !was_full && self.config().is_enabled() && self.is_full_everywhere(scope).await;
         let now = self.next_stamp()?;
-        let full_start = becomes_full.then_some(now);
+        let full_start = Some(now);
         let updated = self.ctx.write(|txn| {
             let config = HistoryConfig::read(txn)?;
             match (config.is_enabled(), txn.get_json::<Window>(&key)?) {
                 (true, Some(window)) if window.epoch == config.epoch => {
-                    if becomes_full && window.full_start.is_none() {
+                    if window.full_start.is_none() {
                         txn.put_json(key.clone(), &Window { full_start, ..window });
                     }
                     return Ok((config, window.start));

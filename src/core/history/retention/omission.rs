@@ -23,10 +23,6 @@ impl History {
     /// Removes about `bytes` of a partition that has `size`, and returns how many. Does nothing unless the creations of one display name
     /// fill half of it, and an eviction would lose a value.
     pub(super) async fn omit_creations(&self, scope: Scope, partition: &str, bytes: u64, size: u64) -> Result<u64, EngineError> {
-        // Release 0.2.0 would move the horizon back, and then serve reads that lack the creations.
-        if self.reader(&self.begin()?)?.full_start(scope)?.is_none() {
-            return Ok(0);
-        }
         let end = self.next_stamp()?;
         let creators = self.count_creations(scope, partition, end, bytes).await?;
         let Some((creator, created_bytes)) = creators.into_iter().find(|(_, created_bytes)| *created_bytes > size / 2) else {

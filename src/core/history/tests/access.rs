@@ -3,9 +3,7 @@
 use serde_json::json;
 
 use super::{Fixture, assert_has, data_of};
-use crate::SecondaryService;
 use coffer_sdk::Operation::{Delete, Read, Update};
-use coffer_shipping::ControlPlane;
 use coffer_types::Secret;
 
 async fn token_with(test: &Fixture, policy: &str) -> Secret<String> {
@@ -121,44 +119,4 @@ async fn invalid_selections_are_refused() {
         assert_has(&test.call(Update, "sys/history/undo", body).await.unwrap_err().to_string(), expected);
     }
     assert_has(&test.get_at("2999-01-01T00:00:00Z", "v1/a").await.unwrap_err(), "which covers");
-}
-
-#[tokio::test]
-async fn a_node_of_an_earlier_release_cannot_join() {
-    let test = Fixture::new().await;
-    let body = json!({"server_id": "old", "answer": "YQ==", "cluster_addr": "old:8201", "api_addr": "http://old:8200"});
-    let join_error = async || test.call(Update, "sys/storage/raft/bootstrap/answer", body.clone()).await.unwrap_err().to_string();
-    assert_has(&join_error().await, "uses history, which the joining node's release lacks: upgrade the node");
-
-    test.put("sys/config/history", json!({"retention": 0})).await;
-    test.put("sys/mounts/shared", json!({"type": "kv", "deletion_protection": true})).await;
-    test.put("sys/mounts/own", json!({"type": "kv", "local": true, "deletion_protection": true})).await;
-    for mount in ["shared", "own"] {
-        assert_has(&join_error().await, "uses deletion protection");
-        test.put(&format!("sys/mounts/{mount}/tune"), json!({"deletion_protection": false})).await;
-    }
-    assert!(!join_error().await.contains("upgrade"));
-}
-
-#[tokio::test]
-async fn a_secondary_must_report_each_feature_in_use() {
-    let test = Fixture::new().await;
-    let admit = |features: &[&str]| {
-        let report = json!({"member": {"features": features}});
-        test.core.replication().admit("eu", report.to_string().as_bytes())
-    };
-    for features in [&[][..], &["portable tokens"]] {
-        assert_has(&admit(features).unwrap_err(), "this set uses history");
-    }
-    assert_eq!(admit(&["history"]), Ok(()));
-}
-
-#[tokio::test]
-async fn a_secondary_without_a_feature_in_use_gets_no_bootstrap_package() {
-    let test = Fixture::new().await;
-    let error = async |features: &[&str]| test.core.bootstrap("eu", features).await.err().unwrap_or_default();
-    for features in [&[][..], &["portable tokens"]] {
-        assert_has(&error(features).await, "this set uses history");
-    }
-    assert!(!error(&["history"]).await.contains("upgrade"));
 }

@@ -153,7 +153,7 @@ async fn the_time_before_an_upgrade_is_a_gap_for_settings() {
     test.node.context.commit(txn, test.node.context.now()).await.unwrap();
 
     assert_has(&test.put("sys/history/undo", json!({ "from": from })).await["gaps"].to_string(), "configurations");
-    assert_has(&test.get_at(&from, "pki/config/urls").await.unwrap_err(), "release 0.2.0");
+    assert_has(&test.get_at(&from, "pki/config/urls").await.unwrap_err(), "no configurations and accounts yet");
     assert_eq!(test.get_at(&from, "v1/a").await.unwrap()["v"], "good");
 }
 

@@ -12,7 +12,7 @@ use super::recipients::{Recipients, encrypt_token, recipient};
 use super::stored::{SealConfig, UnsealKey};
 use super::{Seal, SealError, Unsealer, WrappedKey};
 use crate::base::cluster_identity::ClusterIdentity;
-use crate::base::{RootKey, WriteError, keys};
+use crate::base::{RootKey, WriteError, keys, put_upgraded};
 use coffer_barrier::{Keyring, Txn};
 use coffer_chaos::failpoint;
 use coffer_crypto::aead::KEY_BYTES;
@@ -203,6 +203,7 @@ impl Seal {
         txn.put(keys::cluster_identity(), cluster.row());
         let authority = serde_json::to_vec(&authority).expect("texts are JSON");
         txn.put(keys::cluster_ca(), Secret::new(authority));
+        put_upgraded(&mut txn);
         self.first_rows.mounts(&mut txn, now)?;
         let root_token = encode_token(self.first_rows.root_token(&mut txn, now, token_id)?)?;
 

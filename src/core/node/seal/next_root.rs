@@ -11,10 +11,9 @@ use tokio::time::timeout;
 
 use super::stored::internal;
 use super::{Seal, SealError};
-use crate::base::{RootKey, UnsealedKeys, keys};
+use crate::base::{NodeCheck, RootKey, UnsealedKeys, keys};
 use coffer_chaos::failpoint;
 use coffer_raft::Member;
-use coffer_types::Feature;
 
 /// The URI of the request with which the active node sends the next root key to another node.
 pub const NEXT_ROOT_KEY_URI: &str = "/node/next-root-key";
@@ -40,7 +39,7 @@ impl Seal {
         if let Ok(sites) = self.ctx.sites() {
             sites.check_certificates().await.map_err(|error| refused(&error))?;
         }
-        self.ctx.require_feature(Feature::RootKeyEpochs).await.map_err(|error| refused(&error))?;
+        self.ctx.require_all_nodes(NodeCheck::RootKey).await.map_err(|error| refused(&error))?;
         self.check_auto_seal().await.map_err(|error| refused(&error))
     }
 

@@ -10,7 +10,6 @@
 //! | the secondary receives the record, and confirms it (`forwarder`) | the outcome is unknown |
 //! | the secondary commits its local rows (`base::context::portable`) | new rows only expire, but a spent use stays spent |
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -87,8 +86,6 @@ impl Sites {
     ) -> Result<RemoteCommit, WriteError> {
         let writes = SharedWrites::new(part, view, needs_confirmation)?;
         let result = self.exchange_commit(&writes).await;
-        // The primary may have an earlier release by now.
-        self.commits_entities.fetch_and(result.is_ok(), Ordering::Relaxed);
         let outcome = match &result {
             Ok(RemoteCommit::Done(_)) => "committed",
             Ok(RemoteCommit::Conflict | RemoteCommit::Promoted) => "conflict",

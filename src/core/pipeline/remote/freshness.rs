@@ -2,7 +2,6 @@
 //! has applied it. One message serves all requests that wait. The same message keeps a secondary within `max_staleness`.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
@@ -92,7 +91,6 @@ impl Freshness {
         let (response, group) =
             self.primary.send_reading_group(call.encode(), GetReadIndex::DELIVERY, urgency).await.map_err(unreachable)?;
         let Replied { reply: index, position, .. } = GetReadIndex::decode_reply(response).map_err(unreachable)?;
-        self.sites.commits_entities.store(index.commits_entities, Ordering::Relaxed);
         if index.primacy.is_none_or(|primacy| primacy.holds_in(group.as_ref())) {
             return Ok((index.generation, position));
         }
@@ -110,7 +108,8 @@ impl Freshness {
         let primacy = self.gate.primacy().map_err(|_| RequestError::NoActive)?.filter(|_| offer.proves_primacy);
         let view = self.context.store.reader();
         let is_current = view.role().is_primary() && view.capabilities().shared_writes && !self.context.are_writes_paused(Scope::Shared);
-        let index = ReadIndex { generation: view.role().generation().0, primacy, commits_entities: true };
+        let index =
+            ReadIndex { generation: view.role().generation().0, primacy, commits_entities: coffer_types::release::COMMITS_ENTITIES };
         if is_current { Ok(index) } else { Err(RequestError::NoActive) }
     }
 

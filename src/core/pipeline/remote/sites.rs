@@ -1,20 +1,19 @@
 //! The replication set, as portable tokens, leases and certificates see it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
 
 use super::forwarder::PrimaryForwarder;
-use crate::base::{NodeContext, RemoteCommit, SiteSet, WriteError, keys, portable, prove_sync};
+use crate::base::{NodeCheck, NodeContext, RemoteCommit, SiteSet, WriteError, keys, portable, prove_sync};
 use crate::mounts::MountTable;
 use crate::node::lifecycle::Lifecycle;
 use crate::set::{Replication, SyncGate};
 use coffer_barrier::{PORTABLE_ROWS, SharedPart};
 use coffer_sdk::EngineError;
 use coffer_storage::ReadView;
-use coffer_types::{Feature, KeyPrefix, NamespaceId, Scope};
+use coffer_types::{KeyPrefix, NamespaceId, Scope};
 
 /// Age of its data at which a site asks clients to prefer another one.
 pub(super) const CURRENT_AGE_MAX: Duration = Duration::from_secs(4);
@@ -27,16 +26,14 @@ pub struct Sites {
     pub replication: Arc<Replication>,
     pub gate: Arc<SyncGate>,
     pub primary: Arc<PrimaryForwarder>,
-    /// Whether the primary's last read index had [`commits_entities`](super::call::ReadIndex::commits_entities), and it has refused no commit since.
-    pub commits_entities: AtomicBool,
 }
 
-prove_sync!(Sites: context, lifecycle, mounts, replication, gate, primary, commits_entities);
+prove_sync!(Sites: context, lifecycle, mounts, replication, gate, primary);
 
 impl Sites {
     /// Of a secondary: whether it may send the entity of a first login with the token.
     pub fn can_commit_entity(&self) -> bool {
-        self.commits_entities.load(Ordering::Relaxed) && !self.context.store.positions().performance.is_filtered()
+        !self.context.store.positions().performance.is_filtered()
     }
 
     /// Reports whether this site could commit portable rows a moment ago. True if the set has none.
@@ -98,8 +95,8 @@ impl SiteSet for Sites {
         self.replication.streams.is_streaming(id)
     }
 
-    async fn require_of_secondaries(&self, feature: Feature) -> Result<(), EngineError> {
-        self.replication.require_of_secondaries(feature).await
+    async fn require_of_secondaries(&self, check: NodeCheck) -> Result<(), EngineError> {
+        self.replication.require_of_secondaries(check).await
     }
 
     async fn check_certificates(&self) -> Result<(), EngineError> {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::features::required_feature;
 use super::mount_metrics::record_handler;
 use crate::access::policy::{CallerPermissions, PolicyStore};
 use crate::api::identity::check_ids;
@@ -44,9 +43,6 @@ impl Handlers {
             && let Some(reply) = check_ids(&call)?
         {
             return Ok(reply);
-        }
-        if let Some(feature) = required_feature(request) {
-            Box::pin(self.context.require_feature(feature)).await?;
         }
         if target.route.falls_back_to_confirmed
             && let Some(view) = self.gate.confirmed_view(txn.reader())

@@ -20,7 +20,6 @@ mod complete;
 mod control_group;
 mod events;
 mod external_task;
-mod features;
 mod handle;
 mod lease;
 mod lease_quota;

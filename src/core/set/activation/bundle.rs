@@ -21,9 +21,9 @@ pub struct ActivationBundle {
     pub identity: PeerCredentials,
     /// `https://host:port` of each node of the primary.
     pub cluster_addrs: Vec<String>,
-    /// Promotions that the primary knows; `None` if its version does not send them.
+    /// Promotions that the primary knows.
     #[serde(default)]
-    pub promotions: Option<Vec<PromotionRecord>>,
+    pub promotions: Vec<PromotionRecord>,
     /// Whether it admits a DR secondary.
     #[serde(default)]
     pub is_dr: bool,

@@ -13,7 +13,7 @@ impl Activation {
     pub async fn follow_keys(&self) -> Result<(), EngineError> {
         let record = self.site.role_record()?;
         let Some(primary) = &record.primary else { return Ok(()) };
-        let package = self.primary_client.bootstrap(&primary.cluster_addrs, &primary.identity).await.map_err(EngineError::Unavailable)?;
+        let package = self.member_client.bootstrap(&primary.cluster_addrs, &primary.identity).await.map_err(EngineError::Unavailable)?;
         let barrier_keys = self.ctx.keys().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
         // Another epoch of the same root key keeps all data.
         if RootKey::new(package.root_key.clone()).is_ok_and(|theirs| theirs.common_with(&barrier_keys.root).is_some()) {

@@ -16,7 +16,7 @@ pub use bundle::ActivationBundle;
 use crate::base::NodeContext;
 use crate::node::seal::{InitRows, Seal};
 use crate::set::divergence::Divergence;
-use crate::set::protocol::PrimaryClient;
+use crate::set::protocol::MemberClient;
 use crate::set::site::LocalSite;
 use crate::snapshots::Snapshots;
 use coffer_state_machine::WalLog;
@@ -29,7 +29,7 @@ pub struct Activation {
     pub site: Arc<LocalSite>,
     pub divergence: Arc<Divergence>,
     pub snapshots: Arc<Snapshots>,
-    pub primary_client: Arc<dyn PrimaryClient>,
+    pub member_client: Arc<dyn MemberClient>,
     pub seal: Arc<Seal>,
     pub first_rows: Arc<dyn InitRows>,
     pub dev_root_token: OnceLock<Secret<String>>,

@@ -168,7 +168,7 @@ impl Activation {
     }
 
     async fn look_at_primary(&self, activation: &ActivationToken, target: &JoinTarget) -> Checks {
-        let client = &self.primary_client;
+        let client = &self.member_client;
         let api_addr = &target.leader_api_addr;
         let health = match client.look(target, "sys/health?standbyok=true", None).await {
             Ok(health) => health,
@@ -222,7 +222,7 @@ impl Activation {
             let unknown = || CheckResult::Unknown("the primary returns no address of its cluster port");
             return (unknown(), unknown());
         }
-        let checks = addrs.iter().take(PORTS_MAX).map(|addr| async move { (addr, self.primary_client.probe(addr).await) });
+        let checks = addrs.iter().take(PORTS_MAX).map(|addr| async move { (addr, self.member_client.probe(addr).await) });
         judge_ports(&join_all(checks).await)
     }
 }

@@ -27,7 +27,7 @@ impl Activation {
         let (activation, target) = self.activation(call).await?;
         self.check_token_type(&activation, &target).await?;
         let claim = self.claim(&activation.token).map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
-        let envelope = self.primary_client.unwrap(&target, &activation.whole, &claim).await.map_err(|why| {
+        let envelope = self.member_client.unwrap(&target, &activation.whole, &claim).await.map_err(|why| {
             let addr = &target.leader_api_addr;
             let text = format!("error unwrapping secondary token at {addr}: {why} (primary_api_addr names another node of the primary)");
             EngineError::Invalid(text)
@@ -39,7 +39,7 @@ impl Activation {
 
     /// Rejects a token for the other type of replication before it is used. If the primary doesn't describe the token, unwrapping decides.
     async fn check_token_type(&self, activation: &ActivationToken, target: &JoinTarget) -> Result<(), EngineError> {
-        let origin = self.primary_client.look(target, "sys/wrapping/lookup", Some(&activation.whole)).await.unwrap_or_default();
+        let origin = self.member_client.look(target, "sys/wrapping/lookup", Some(&activation.whole)).await.unwrap_or_default();
         let path = origin["data"]["creation_path"].as_str().unwrap_or_default();
         let is_token = path.starts_with("sys/replication/") && path.ends_with("/secondary-token");
         if is_token && path.starts_with("sys/replication/dr/") != self.site.is_dr() { Err(self.other_type()) } else { Ok(()) }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::{Map, Value, json};
 use tokio::time::timeout;
 
+use crate::base::NodeCheck;
 use crate::set::record::{FailoverSettings, ReplicationConfig, complete_members, members, own_identity};
 use crate::set::site::cannot;
 use crate::set::{Replication, dry_run};
@@ -14,7 +15,7 @@ use coffer_failover::{Group, GroupConfig, JoinToken};
 use coffer_rules::Durability;
 use coffer_sdk::{Call, EngineError};
 use coffer_types::limits::FAILOVER_VOTERS_MIN;
-use coffer_types::{Feature, go_duration, object};
+use coffer_types::{go_duration, object};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const FORMATION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -97,7 +98,7 @@ impl Replication {
 
     async fn plan_group(&self, settings: &FailoverSettings) -> Result<GroupConfig, EngineError> {
         if settings.group.is_none() {
-            self.ctx.require_feature(Feature::ReplicationConfig).await?;
+            self.ctx.require_all_nodes(NodeCheck::Responds).await?;
         }
         let voters = self.supervisor.collect_voters(settings).await?;
         if voters.len() < FAILOVER_VOTERS_MIN {

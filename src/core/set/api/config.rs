@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 
-use crate::base::{DurabilityGate, keys};
+use crate::base::{DurabilityGate, NodeCheck, keys};
 use crate::mounts::Router;
 use crate::set::record::{ReplicationConfig, is_replicated};
 use crate::set::site::cannot;
@@ -13,7 +13,7 @@ use coffer_barrier::Txn;
 use coffer_rules::Durability;
 use coffer_sdk::{Call, EngineError, Reply};
 use coffer_state_machine::WalLog;
-use coffer_types::{Feature, Scope, object};
+use coffer_types::{Scope, object};
 
 pub(super) const MOUNTS_MAX: usize = 256;
 /// A secondary could not keep a shorter limit through the failover of a node.
@@ -55,7 +55,7 @@ impl Replication {
         }
         let is_new_limit = config.max_staleness().is_some() && before.max_staleness().is_none();
         if config.is_more_durable_than(&before) || is_new_limit {
-            self.ctx.require_feature(Feature::ReplicationConfig).await?;
+            self.ctx.require_all_nodes(NodeCheck::Responds).await?;
         }
         reply.warnings.extend(self.check_portable(&before, &config).await?);
         reply.warnings.extend(self.prepare_group(call, &before, &config, &join_secret).await?);

@@ -1,23 +1,19 @@
 //! Starts drills. The primary decides on all of them, one at a time, so that two never overlap.
 
-use std::time::Duration;
-
 use coffer_health::Set;
 use coffer_sdk::EngineError;
-use coffer_types::{Feature, Ttl};
+use coffer_types::Ttl;
 
 use crate::base::keys;
 use crate::node::drill::Drill;
 use crate::set::Replication;
-use crate::set::protocol::{DrillRequest, HealthScope, MemberRequest, MemberResponse};
+use crate::set::protocol::{BeginDrill, CallError, DrillRequest, HealthScope, RequestDrill};
 use crate::set::record::members;
 
 /// A drill can't be stopped, because its site doesn't respond.
 const DURATION_MAX: Ttl = Ttl(15 * 60);
 /// Time for the response to reach the operator, and for the row to reach all nodes.
 const START_DELAY: Ttl = Ttl(3);
-/// Time that the primary may take to query all sites.
-const DECISION_TIME: Duration = Duration::from_secs(30);
 
 impl Replication {
     /// Starts a drill, or only checks it. A secondary passes the request on to its primary.
@@ -26,15 +22,15 @@ impl Replication {
             return Err(EngineError::Invalid(format!("the duration of a drill must be between 1s and {}", DURATION_MAX.go_string())));
         }
         let Some(primary) = self.site.role_record()?.primary else { return self.decide_drill(request).await };
-        let call = self.peers.request_primary(&primary, MemberRequest::Drill(request));
-        let unknown = |reason: &str| EngineError::Unavailable(format!("the primary has not responded, so a drill may start: {reason}"));
-        let response = tokio::time::timeout(DECISION_TIME, call).await.map_err(|_| unknown("no response in time"))?;
-        match response.map_err(|error| unknown(&error.to_string()))? {
-            Some(MemberResponse::Drill(drill)) => Ok(drill),
-            Some(MemberResponse::Invalid(reason)) => Err(EngineError::Invalid(reason)),
-            Some(MemberResponse::Unavailable(reason)) => Err(EngineError::Unavailable(reason)),
-            _ => Err(EngineError::invalid("the primary runs an earlier version without drills: upgrade it first")),
-        }
+        self.peers.call_primary(&primary, RequestDrill(request)).await.map_err(|error| match error {
+            CallError::NotSent(reason) => {
+                EngineError::Unavailable(format!("the primary can't be reached, so no drill was started: {reason}"))
+            }
+            CallError::Unknown(reason) => {
+                EngineError::Unavailable(format!("the primary has not responded, so a drill may start: {reason}"))
+            }
+            CallError::Rejected(error) => error,
+        })
     }
 
     pub(in crate::set) async fn decide_drill(&self, request: DrillRequest) -> Result<Option<Drill>, EngineError> {
@@ -57,15 +53,11 @@ impl Replication {
             return self.begin_drill(&request).await;
         }
         let member = member.ok_or_else(|| refused(&"it is a DR secondary, which serves no clients"))?;
-        match self.peers.call_member(&member, MemberRequest::BeginDrill(request.clone())).await {
-            Ok(MemberResponse::Drill(drill)) => Ok(drill),
-            Ok(_) => Err(refused(&"its response is unexpected")),
-            Err(reason) => Err(EngineError::Unavailable(format!("{:?} has not confirmed the drill: {reason}", request.site))),
-        }
+        let drill = self.peers.call(&member.site, BeginDrill(request.clone())).await;
+        drill.map_err(|error| EngineError::Unavailable(format!("{:?} has not confirmed the drill: {}", request.site, error.reason())))
     }
 
     pub(in crate::set) async fn begin_drill(&self, request: &DrillRequest) -> Result<Option<Drill>, EngineError> {
-        self.ctx.require_feature(Feature::Drills).await?;
         if request.is_dry_run {
             return Ok(None);
         }

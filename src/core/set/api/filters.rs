@@ -28,11 +28,6 @@ impl Replication {
         let before = stored.clone().and_then(StoredFilter::in_force).map(|stored| stored.rules);
         let rules = requested_rules(call, before.clone().unwrap_or_default())?;
         let is_known = SecondaryRecord::read(txn, self.log, id)?.is_some();
-        if is_known && self.streams.lacks_filters(id) {
-            return Err(cannot(&format!(
-                "the secondary {id:?} runs an earlier version without support for paths filters: upgrade the secondary first"
-            )));
-        }
         let mut reply = Reply::empty();
         reply.warnings.extend(self.check_removal(call, id, Removal::Filter).await?);
         for path in &rules.paths {

@@ -11,7 +11,8 @@ use futures::future::join_all;
 
 use crate::set::Replication;
 use crate::set::peers::RESPONSE_TIME;
-use crate::set::protocol::{HealthScope, MemberRequest, MemberResponse, MemberState, MemberStatus};
+use crate::set::peers::reply_in;
+use crate::set::protocol::{CallError, GetHealth, HealthScope, MemberState, MemberStatus};
 use crate::set::record::{Member, members};
 
 /// Collects facts for another member.
@@ -111,16 +112,16 @@ impl Replication {
         let mut sites = join_all(members.iter().map(|(id, member)| self.query_health(id, member, scope))).await.concat();
         for id in self.site.known_secondaries().into_iter().filter(|id| !members.contains_key(id)) {
             let state = if self.streams.is_streaming(&id) { SiteState::Streaming } else { SiteState::Disconnected };
-            sites.push(Site { id, state, error: Some("it has never connected, or runs an earlier release".to_owned()), ..Site::default() });
+            sites.push(Site { id, state, error: Some("it has never connected".to_owned()), ..Site::default() });
         }
         Ok(sites)
     }
 
     async fn query_health(&self, id: &str, member: &Member, scope: HealthScope) -> Vec<Site> {
-        let request = self.peers.request_member(&member.site, MemberRequest::Health(scope));
-        let health = self.peers.within(&member.site, scope.response_time(), request);
+        let request = self.peers.send(&member.site, GetHealth(scope));
+        let health = async { reply_in::<GetHealth>(self.peers.within(&member.site, scope.response_time(), request).await?) };
         tokio::pin!(health);
-        // The status measures the clock, fails sooner, and is all that an earlier release reports.
+        // The status measures the clock, and fails sooner.
         let status = self.status_and_skew(member);
         tokio::pin!(status);
         let ((status, clock_skew_ms), response) = tokio::select! {
@@ -137,13 +138,11 @@ impl Replication {
                 return vec![Site { id: id.to_owned(), api_address, state: SiteState::Unreachable, error: Some(error), ..Site::default() }];
             }
         };
-        let theirs = response.and_then(Result::ok);
-        let mut sites = match theirs.as_ref().and_then(|theirs| theirs.response.as_deref()) {
-            Some(MemberResponse::Health(sites)) if !sites.is_empty() => sites.clone(),
-            _ => {
-                let error = theirs.map_or_else(|| "it has not reported them".to_owned(), |theirs| theirs.rejection());
-                vec![Site { error: Some(error), ..site_of(id, status) }]
-            }
+        let without_facts = |error: String| vec![Site { error: Some(error), ..site_of(id, status) }];
+        let mut sites = match response {
+            Some(Ok(sites)) if !sites.is_empty() => sites,
+            Some(Err(CallError::Rejected(error))) => without_facts(error.to_string()),
+            _ => without_facts("it has not reported them".to_owned()),
         };
         if let Some(site) = sites.first_mut() {
             let round_trip = self.peers.distance(&member.site).round_trip;

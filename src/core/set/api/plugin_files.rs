@@ -7,7 +7,7 @@ use tokio::time::timeout;
 
 use crate::mounts::catalog;
 use crate::set::Replication;
-use crate::set::protocol::{FileReport, FileReports, MemberRequest, MemberResponse};
+use crate::set::protocol::{CheckPlugins, FileReport, FileReports};
 use crate::set::record::members;
 use coffer_plugin::{PluginEntry, PluginFile};
 use coffer_sdk::{EngineError, Reply};
@@ -49,11 +49,9 @@ impl Replication {
         for (controller, kind) in [(&self.controller, "site")].into_iter().chain(dr.map(|dr| (dr, "DR site"))) {
             for (id, member) in members(&mut self.site.begin()?, controller.log)? {
                 sites.push(async move {
-                    match controller.peers.call_member(&member, MemberRequest::CheckPlugins(files.clone())).await {
-                        Ok(MemberResponse::Plugins(nodes)) => {
-                            nodes.into_iter().map(|(node, report)| (format!("{kind} {id}, {node}"), report)).collect()
-                        }
-                        other => vec![(format!("{kind} {id}"), FileReport::Unknown(other.err().unwrap_or_default()))],
+                    match controller.peers.call(&member.site, CheckPlugins(files.clone())).await {
+                        Ok(nodes) => nodes.into_iter().map(|(node, report)| (format!("{kind} {id}, {node}"), report)).collect(),
+                        Err(error) => vec![(format!("{kind} {id}"), FileReport::Unknown(error.reason()))],
                     }
                 });
             }

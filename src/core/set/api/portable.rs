@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value, json};
 
 use super::config::{MOUNTS_MAX, STALENESS_SECS_MIN};
+use crate::base::NodeCheck;
 use crate::base::keys;
 use crate::set::Replication;
 use crate::set::protocol::LocalData;
@@ -15,7 +16,7 @@ use coffer_crypto::aead::KEY_BYTES;
 use coffer_crypto::entropy::random_secret;
 use coffer_rules::Action;
 use coffer_sdk::{Call, EngineError};
-use coffer_types::{Feature, Scope, go_duration, object};
+use coffer_types::{Scope, go_duration, object};
 
 /// Limits of what a site reports of its local data.
 const COUNTED_MAX: usize = 10_000;
@@ -58,7 +59,7 @@ impl Replication {
         if self.site.role().set().is_none() {
             return Err(cannot(NO_SET));
         }
-        self.ctx.require_feature(Feature::Portable).await?;
+        self.ctx.require_all_nodes(NodeCheck::Responds).await?;
         let limit = go_duration(config.portable.max_staleness());
         let staleness =
             format!("A site that is cut off accepts portable tokens for {limit}, also revoked ones. Its logins get local tokens.");
@@ -81,10 +82,6 @@ impl Replication {
             return;
         }
         let key = keys::shared_batch_token_key();
-        // A site of an earlier version would reject the tokens, also the one for its promotion.
-        if !matches!(self.ctx.store.get(&key), Ok(Some(_))) && self.ctx.require_feature(Feature::Portable).await.is_err() {
-            return;
-        }
         let stored = self.ctx.write(|txn| {
             if !txn.exists(&key)? || txn.exists(&keys::shared_key_exposed())? {
                 self.replace_shared_key(txn);

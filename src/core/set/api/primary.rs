@@ -6,7 +6,7 @@ use crate::set::{Replication, dry_run};
 use coffer_crypto::entropy::random_uuid;
 use coffer_rules::{Durability, RoleEvent};
 use coffer_sdk::{Call, EngineError, Reply};
-use coffer_types::{Feature, SetId};
+use coffer_types::SetId;
 
 const ENABLED: &str = "This cluster is being enabled as a primary for replication. Vault will be unavailable for a brief period and \
                        will resume service shortly.";
@@ -27,9 +27,6 @@ impl Replication {
         let reply = self.site.warn_of_single_address(Reply::empty().warn(ENABLED), &primary_cluster_addr);
         if dry_run::is_requested(call)? {
             return Ok(dry_run::instead_of(reply));
-        }
-        if self.site.is_dr() {
-            self.ctx.require_feature(Feature::DrReplication).await?;
         }
         self.controller.enable_primary(set, &primary_cluster_addr).await?;
         self.ensure_shared_key().await;

@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use super::removal::Removal;
+use crate::base::NodeCheck;
 use crate::base::keys;
 use crate::set::activation::{ActivationBundle, public_key};
 use crate::set::record::{RoleRecord, SecondaryRecord, is_valid_id, promotions};
@@ -13,7 +14,7 @@ use coffer_crypto::cert::{ClusterCa, SECONDARY_LIFE};
 use coffer_sdk::{Body, Call, EngineError, Reply};
 use coffer_state_machine::{PrimaryState, ReplicationRole};
 use coffer_types::limits::SECONDARIES_MAX;
-use coffer_types::{Feature, SetId, Timestamp, Ttl, explain_json_error};
+use coffer_types::{SetId, Timestamp, Ttl, explain_json_error};
 
 const NO_ADDRESS: &str = "No redirect address set in Vault so none could be encoded in the token. You may need to supply Vault's API \
                           address when unwrapping the token.";
@@ -93,7 +94,7 @@ impl Replication {
             }
             .row(),
         );
-        let promotions = Some(if self.site.is_dr() { RoleRecord::read(txn, self.log)?.promotions } else { promotions::all(txn)? });
+        let promotions = if self.site.is_dr() { RoleRecord::read(txn, self.log)?.promotions } else { promotions::all(txn)? };
         let set = set.to_string();
         let cluster_addrs = self.site.cluster_addrs();
         let is_dr = self.site.is_dr();
@@ -142,9 +143,9 @@ impl Replication {
         Ok(reply)
     }
 
-    /// Checks that the performance and DR secondaries of this cluster have `feature`.
-    pub(crate) async fn require_of_secondaries(&self, feature: Feature) -> Result<(), EngineError> {
-        self.supervisor.dr.peers.require_feature(feature).await?;
-        self.peers.require_feature(feature).await
+    /// Runs `check` at the performance and DR secondaries of this cluster.
+    pub(crate) async fn require_of_secondaries(&self, check: NodeCheck) -> Result<(), EngineError> {
+        self.supervisor.dr.peers.require_of_secondaries(check).await?;
+        self.peers.require_of_secondaries(check).await
     }
 }

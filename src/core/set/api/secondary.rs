@@ -17,9 +17,6 @@ const FOUND: &str = "Vault has successfully found secondary information; it may 
                      unavailable until these tasks and initial sync complete.";
 const KEEPS_A_COPY: &str = "This cluster keeps its copy of the shared data and accepts writes of its own. It receives no more updates. \
                             Activating it again deletes all its data, local mounts included.";
-const OLDER: &str = "The primary runs an earlier version, which does not report its promotions. Writes of this cluster that it lacks are \
-                     discarded. To keep them, upgrade the primary first, and repeat this call with a new token.";
-
 const DROPS_PORTABLE: &str = "Portable tokens and leases belong to the set: this cluster deletes its copies, and revokes none of them. \
                               If the other sites are lost, promote it instead.";
 
@@ -47,7 +44,7 @@ impl Replication {
     /// Replaces all rows of this cluster by those of the primary, after saving a snapshot.
     async fn join_set(&self, call: &Call<'_>, bundle: ActivationBundle) -> Result<Reply, EngineError> {
         self.check_other_type()?;
-        let package = self.peers.primary_client.bootstrap(&bundle.cluster_addrs, &bundle.identity).await;
+        let package = self.peers.member_client.bootstrap(&bundle.cluster_addrs, &bundle.identity).await;
         let package = package.map_err(|why| EngineError::Invalid(format!("error fetching secondary bootstrap package: {why}")))?;
         if package.set.as_str() != bundle.set {
             return Err(cannot("the primary belongs to another replication set than the token"));
@@ -134,27 +131,23 @@ impl Replication {
                 let promotions = bundle.promotions.clone();
                 let primary = known(bundle);
                 if self.site.is_dr() {
-                    let abandoned = self.reconciler.abandoned_for(None, promotions.as_deref().unwrap_or_default(), &[]).await?;
+                    let abandoned = self.reconciler.abandoned_for(None, &promotions, &[]).await?;
                     let writes = abandoned.map(|history| history.writes).unwrap_or_default();
                     self.controller.follow(&primary).await?;
                     self.site.reconnect();
                     return Ok(self.warn_of_own_writes(Reply::empty().warn(FOUND), writes));
                 }
-                let left = match &promotions {
-                    // The writes are counted again before any row is replaced, so an unreachable primary is no error here.
-                    Some(theirs) => match self.reconciler.abandoned_for(Some(&primary), theirs, &[]).await {
-                        Ok(left) => Some(left),
-                        Err(_) => Some(self.reconciler.abandoned_for(None, theirs, &[]).await?),
-                    },
-                    None => None,
+                // The writes are counted again before any row is replaced, so an unreachable primary is no error here.
+                let left = match self.reconciler.abandoned_for(Some(&primary), &promotions, &[]).await {
+                    Ok(left) => left,
+                    Err(_) => self.reconciler.abandoned_for(None, &promotions, &[]).await?,
                 };
                 self.controller.follow(&primary).await?;
                 self.site.reconnect();
                 let reply = Reply::empty().warn(FOUND);
                 Ok(match left {
-                    None => reply.warn(OLDER),
-                    Some(None) => reply,
-                    Some(Some(left)) => self.warn_of_own_writes(reply, left.writes),
+                    None => reply,
+                    Some(left) => self.warn_of_own_writes(reply, left.writes),
                 })
             }
         }

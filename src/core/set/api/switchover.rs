@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use crate::set::protocol::{MemberRequest, MemberResponse, SwitchoverReport, SwitchoverRequest};
-use crate::set::site::{cannot, configured_addrs};
+use crate::set::protocol::{CallError, RequestSwitchover, SwitchoverReport, SwitchoverRequest};
+use crate::set::site::configured_addrs;
 use crate::set::{Replication, dry_run};
 use coffer_sdk::{Call, EngineError, Reply};
 
@@ -33,14 +33,14 @@ impl Replication {
                     .to_owned(),
             )
         })?;
-        match self.peers.request_primary(&primary, MemberRequest::Switchover(request)).await {
-            Ok(Some(MemberResponse::Switchover(report))) => Ok(report),
-            Ok(Some(MemberResponse::Invalid(text))) => Err(EngineError::Invalid(text)),
-            Ok(Some(MemberResponse::Unavailable(text))) => Err(EngineError::Unavailable(text)),
-            Ok(_) => Err(cannot("The primary runs an earlier version without switchovers. Nothing was changed. Upgrade it first.")),
-            Err(error) => Err(EngineError::Unavailable(format!(
-                "The primary did not respond ({error}), so the outcome is unknown. sys/replication/topology names the primary."
-            ))),
-        }
+        self.peers.call_primary(&primary, RequestSwitchover(request)).await.map_err(|error| match error {
+            CallError::NotSent(reason) => {
+                EngineError::Unavailable(format!("The primary can't be reached ({reason}). Nothing was changed."))
+            }
+            CallError::Unknown(reason) => EngineError::Unavailable(format!(
+                "The primary did not respond ({reason}), so the outcome is unknown. sys/replication/topology names the primary."
+            )),
+            CallError::Rejected(error) => error,
+        })
     }
 }

@@ -37,7 +37,7 @@ impl Replication {
         let mut statuses: BTreeMap<&str, Result<MemberStatus, String>> = members.keys().map(String::as_str).zip(responses).collect();
         let secondary_ids = self.site.known_secondaries();
         for id in &secondary_ids {
-            statuses.entry(id).or_insert_with(|| Err("it has never connected, or runs an earlier version".to_owned()));
+            statuses.entry(id).or_insert_with(|| Err("it has never connected".to_owned()));
         }
         statuses.insert(&own_id, Ok(self.own_status()?));
 

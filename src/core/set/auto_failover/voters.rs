@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use super::Supervisor;
-use crate::set::protocol::{MemberRequest, MemberResponse};
+use crate::set::protocol::GetClusters;
 use crate::set::record::{FailoverSettings, Member, MemberCredentials, ReplicationConfig, complete_members, members};
 use coffer_crypto::cert::PeerCredentials;
 use coffer_failover::{GroupConfig, Voter, Voters, configure_witness};
@@ -47,11 +47,10 @@ impl Supervisor {
         let mut members = Vec::from_iter(members(&mut txn, self.performance.log)?);
         members.sort_by_key(|(id, _)| !complete.contains(id));
         members.truncate(complete.len().max(FAILOVER_VOTERS_MIN.saturating_sub(voters.len())));
-        let responses =
-            join_all(members.iter().map(|(_, member)| self.performance.peers.call_member(member, MemberRequest::Clusters))).await;
+        let responses = join_all(members.iter().map(|(_, member)| self.performance.peers.call(&member.site, GetClusters))).await;
         for ((id, _), response) in members.iter().zip(responses) {
             let mut theirs = Voters::new();
-            if let Ok(MemberResponse::Clusters(clusters)) = response {
+            if let Ok(clusters) = response {
                 let clusters = clusters.into_iter().filter(|(name, cluster)| cluster.is_within_limits(name)).take(SECONDARIES_MAX);
                 clusters.for_each(|cluster| add_voter(&mut theirs, id, cluster));
             } else {

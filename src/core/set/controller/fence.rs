@@ -5,7 +5,7 @@
 use super::Controller;
 use super::observe::Observation;
 use crate::base::cluster_identity::ClusterIdentity;
-use crate::set::protocol::{FenceError, PromotionAck, PromotionNotice};
+use crate::set::protocol::{CallError, PromotionAck, PromotionNotice};
 use crate::set::record::{LastCommonWal, LatestPrimary, RoleRecord, SuccessorCluster};
 use coffer_rules::Reaction;
 use coffer_sdk::EngineError;
@@ -38,13 +38,13 @@ impl Controller {
     /// Handles a notice from a current or former secondary. Must run on the active node.
     ///
     /// # Errors
-    /// `Refused` if the notice would have an effect and the sender is not admitted; `Unreachable` if the role could not be changed yet.
+    /// `Rejected` if the notice would have an effect and the sender is not admitted; `NotSent` if the role could not be changed yet.
     pub async fn handle_promotion_notice(
         &self,
         secondary_id: &str,
         certificate: &str,
         notice: PromotionNotice,
-    ) -> Result<PromotionAck, FenceError> {
+    ) -> Result<PromotionAck, CallError> {
         let role = self.site.role();
         // The address of a replaced primary leads here once that cluster is this one's DR secondary.
         let is_own = ClusterIdentity::of(&self.ctx).is_some_and(|own| own.id == notice.successor.cluster_id);
@@ -53,13 +53,13 @@ impl Controller {
             return Ok(PromotionAck { latest: notice.generation, is_accepted: true, is_settled: true, position, last_common_wal: None });
         }
         let admitted = self.site.admits(secondary_id, certificate);
-        let unavailable = |error: EngineError| FenceError::Unreachable(error.to_string());
+        let unavailable = |error: EngineError| CallError::NotSent(error.to_string());
         // A cluster that follows another primary is notified by that one.
         let is_settled = role.is_secondary() && self.site.role_record().map_err(unavailable)?.primary.is_some();
         let observation = Observation::of_notice(&notice);
         let reaction = self.site.begin().and_then(|mut txn| self.reaction(&mut txn, &observation)).map_err(unavailable)?;
         if reaction != Reaction::Ignore {
-            admitted.map_err(|why| FenceError::Refused(why.to_owned()))?;
+            admitted.map_err(CallError::not_admitted)?;
             self.observe(&observation).await.map_err(unavailable)?;
         }
         let is_accepted = is_latest(&self.site.role(), &self.site.role_record().map_err(unavailable)?, &notice);
@@ -68,7 +68,7 @@ impl Controller {
             && let Some(wal) = notice.last_common_wal
         {
             let stored = self.learn_last_common(LastCommonWal { generation: notice.generation.0, wal });
-            stored.await.map_err(|error| FenceError::Unreachable(error.to_string()))?;
+            stored.await.map_err(|error| CallError::NotSent(error.to_string()))?;
         }
         let reader = self.ctx.store.reader();
         let position = if admitted.is_ok() && !is_settled { reader.positions().of(self.log) } else { Position::default() };

@@ -6,7 +6,8 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::Controller;
-use crate::set::protocol::{Handoff, MemberRequest};
+use crate::set::peers::reply_in;
+use crate::set::protocol::{HandOff, Handoff};
 use crate::set::record::{PendingSwitchover, RoleRecord, Site, members};
 use crate::set::site::merge_addrs;
 use coffer_barrier::Txn;
@@ -102,12 +103,15 @@ impl Controller {
     }
 
     async fn deliver_handoff(&self, pending: &PendingSwitchover) -> Result<(), EngineError> {
-        let request = MemberRequest::Handoff(Handoff::new(pending, self.ctx.store.positions().of(self.log)));
+        let call = HandOff(Handoff::new(pending, self.ctx.store.positions().of(self.log)));
         let failed = |reason: String| EngineError::Unavailable(format!("{:?} has not taken over: {reason}", pending.to));
-        let response = self.peers.within(&pending.site, PROMOTION_TIME, self.peers.request_member(&pending.site, request)).await;
+        let response = self.peers.within(&pending.site, PROMOTION_TIME, self.peers.send(&pending.site, call)).await;
         let theirs = response.map_err(|error| failed(error.to_string()))?;
         self.observe_response(&theirs).await?;
-        if self.site.role().is_demoting() { Err(failed(theirs.rejection())) } else { Ok(()) }
+        if !self.site.role().is_demoting() {
+            return Ok(());
+        }
+        Err(failed(reply_in::<HandOff>(theirs).map_or_else(|error| error.to_string(), |()| "its role has changed since".to_owned())))
     }
 
     /// Follows the target, which has begun `generation` and has reported `cluster_addrs`.

@@ -19,7 +19,7 @@ use super::observe::Observation;
 use super::promotion::Fence;
 use crate::base::cluster_identity::ClusterIdentity;
 use crate::set::peers::Backlog;
-use crate::set::protocol::{FenceError, PromotionAck, PromotionNotice};
+use crate::set::protocol::{CallError, PromotionAck, PromotionNotice};
 use crate::set::record::{KnownPrimary, LastCommonWal, RoleRecord, SuccessorCluster};
 use coffer_rules::Evidence;
 use coffer_sdk::EngineError;
@@ -63,10 +63,10 @@ impl Controller {
         let Some(primary) = self.site.role_record()?.primary.filter(|primary| !primary.cluster_addrs.is_empty()) else { return Ok(fence) };
         let mut notice = PromotionNotice { set, generation, successor: self.as_successor(), last_common_wal: None };
         let limit = if self.streams.sync_status().is_connected { ANNOUNCE_TIMEOUT } else { ANNOUNCE_UNLINKED_TIMEOUT };
-        let limit = limit + self.peers.primary_client.distance(&primary.cluster_addrs, &primary.identity).allowance;
+        let limit = limit + self.peers.member_client.distance(&primary.cluster_addrs, &primary.identity).allowance;
         let result = timeout(limit, self.claim_generation(&primary, &mut notice)).await;
         fence.generation = notice.generation;
-        match result.unwrap_or_else(|_| Err(FenceError::Unreachable("no response in time".to_owned()))) {
+        match result.unwrap_or_else(|_| Err(CallError::Unknown("no response in time".to_owned()))) {
             Ok(end) => {
                 let is_direct_successor = fence.generation.0 - 1 == role.generation().0;
                 fence.last_position = is_direct_successor.then_some(end);
@@ -81,15 +81,15 @@ impl Controller {
     }
 
     /// Raises the generation of `notice` until `primary` accepts it. Returns the end of that primary's log.
-    async fn claim_generation(&self, primary: &KnownPrimary, notice: &mut PromotionNotice) -> Result<Position, FenceError> {
+    async fn claim_generation(&self, primary: &KnownPrimary, notice: &mut PromotionNotice) -> Result<Position, CallError> {
         for _ in 0..RAISES_MAX {
-            let ack = self.peers.primary_client.fence(&primary.cluster_addrs, &primary.identity, notice).await?;
+            let ack = self.peers.member_client.fence(&primary.cluster_addrs, &primary.identity, notice).await?;
             if ack.is_accepted {
                 return Ok(ack.position);
             }
             notice.generation = Generation(ack.latest.max(notice.generation).0.saturating_add(1));
         }
-        Err(FenceError::Unreachable("other clusters are being promoted at the same time".to_owned()))
+        Err(CallError::Unknown("other clusters are being promoted at the same time".to_owned()))
     }
 
     /// This cluster's description in notices.
@@ -163,7 +163,7 @@ impl Controller {
             }
             Ok(ack) if ack.is_accepted => (NotifyResult::Acknowledged, ACKNOWLEDGED_PAUSE),
             Ok(ack) => (NotifyResult::Failed(format!("its latest generation is {}", ack.latest)), UNREACHED_PAUSE),
-            Err(FenceError::Unreachable(why)) => (NotifyResult::Failed(why), UNREACHED_PAUSE),
+            Err(CallError::NotSent(why) | CallError::Unknown(why)) => (NotifyResult::Failed(why), UNREACHED_PAUSE),
             Err(error) => (NotifyResult::Failed(error.to_string()), REJECTED_PAUSE),
         };
         let addrs = &former.cluster_addrs;
@@ -177,15 +177,9 @@ impl Controller {
         pause
     }
 
-    async fn send_notice(&self, former: &KnownPrimary, notice: &PromotionNotice) -> Result<PromotionAck, FenceError> {
-        let client = &self.peers.primary_client;
-        let response = client.fence(&former.cluster_addrs, &former.identity, notice).await;
-        if response == Err(FenceError::Older) {
-            client.greet(&former.cluster_addrs, &former.identity, notice.generation).await.map_err(FenceError::Refused)?;
-            return Err(FenceError::Refused("its version does not acknowledge notices".to_owned()));
-        }
-        let ack = response?;
-        self.handle_ack(former, notice.generation, &ack).await.map_err(|error| FenceError::Unreachable(error.to_string()))?;
+    async fn send_notice(&self, former: &KnownPrimary, notice: &PromotionNotice) -> Result<PromotionAck, CallError> {
+        let ack = self.peers.member_client.fence(&former.cluster_addrs, &former.identity, notice).await?;
+        self.handle_ack(former, notice.generation, &ack).await.map_err(|error| CallError::Unknown(error.to_string()))?;
         Ok(ack)
     }
 

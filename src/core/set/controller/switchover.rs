@@ -18,13 +18,13 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Controller;
 use crate::base::keys;
-use crate::set::protocol::{MemberRequest, MemberStatus, SwitchoverReport, SwitchoverRequest};
+use crate::set::protocol::{CheckNotReplaced, MemberStatus, SwitchoverReport, SwitchoverRequest};
 use crate::set::record::{Member, PendingSwitchover, RoleRecord, Site, StoredFilter, members};
 use crate::set::site::cannot;
 use coffer_barrier::Txn;
 use coffer_rules::{Action, RoleEvent};
 use coffer_sdk::EngineError;
-use coffer_types::{Feature, Generation, Reach};
+use coffer_types::Generation;
 
 /// Time limit for the target to acknowledge the primary's last record: once before writes are held, and once while they are.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -83,21 +83,10 @@ impl Controller {
             return Err(unavailable(obstacle));
         }
         self.check_holder_of_name(&member, &status).await.map_err(|reason| unavailable(&reason))?;
-        let supported = self.check_own_nodes().await;
-        supported.map_err(|reason| EngineError::Unavailable(format!("The primary cannot switch over: {reason}.")))?;
         if !self.wait_until_acknowledged(to).await {
             return Err(unavailable(&format!("it lags by more than {} seconds", CATCH_UP_TIMEOUT.as_secs())));
         }
         Ok(member.site)
-    }
-
-    /// A node that is down needn't be checked while a later feature is in use, because that keeps earlier releases out.
-    async fn check_own_nodes(&self) -> Result<(), EngineError> {
-        let in_use = self.peers.feature_usage.in_use()?;
-        if in_use.iter().any(|feature| feature.reach() == Reach::AllNodes) {
-            return Ok(());
-        }
-        self.ctx.require_feature(Feature::Switchover).await
     }
 
     /// A promoted DR secondary inherits the name of a member, which may not know that yet.
@@ -107,7 +96,7 @@ impl Controller {
             return Err("two clusters have its name, because a DR secondary has replaced it".to_owned());
         }
         if !status.dr_secondaries.is_empty() {
-            self.peers.call_member(member, MemberRequest::CheckNotReplaced).await?;
+            self.peers.call(&member.site, CheckNotReplaced).await.map_err(|error| error.reason())?;
         }
         Ok(())
     }
@@ -122,8 +111,7 @@ impl Controller {
     fn switchover_warnings(&self, txn: &mut Txn, from: &str, target: &Site) -> Result<Vec<String>, EngineError> {
         let members = members(txn, self.log)?;
         let others = self.site.known_secondaries().into_iter().filter(|id| !members.contains_key(id));
-        let needs_token =
-            |id| format!("The secondary {id:?} has never connected, or runs an earlier version. It needs a new activation token.");
+        let needs_token = |id| format!("The secondary {id:?} has never connected. It needs a new activation token.");
         let moved = format!("{from:?} becomes a DR secondary, which serves no clients. Point them to {}.", target.api_addr);
         Ok(self.site.is_dr().then_some(moved).into_iter().chain(others.map(needs_token)).collect())
     }

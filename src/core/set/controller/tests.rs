@@ -12,7 +12,7 @@ use crate::node::seal::join::JoinTarget;
 use crate::set::activation::ActivationBundle;
 use crate::set::activation::bundle::ActivationToken;
 use crate::set::protocol::{
-    BootstrapPackage, FenceError, HistoryResponse, PortCheckError, PrimaryClient, PromotionAck, PromotionNotice, SiteState,
+    BootstrapPackage, CallError, Delivery, HistoryResponse, MemberClient, PortCheckError, PromotionAck, PromotionNotice, SiteState,
 };
 use crate::set::record::{KnownPrimary, PromotionRecord, RoleRecord, promotions};
 use crate::set::tests::{Direct, active, post, token_for};
@@ -25,13 +25,13 @@ use coffer_state_machine::{ReplicationRole, SyncState, WalLog};
 use coffer_types::{Generation, Secret, SetId, WalIndex};
 
 /// Calls a primary in the same process. It can be made unreachable.
-pub struct FlakyPrimaryClient {
+pub struct FlakyMemberClient {
     direct: Direct,
     pub is_down: AtomicBool,
 }
 
 #[async_trait]
-impl PrimaryClient for FlakyPrimaryClient {
+impl MemberClient for FlakyMemberClient {
     async fn check_addr(&self, _: &str, _: &PeerCredentials) -> Result<(), String> {
         Ok(())
     }
@@ -50,17 +50,20 @@ impl PrimaryClient for FlakyPrimaryClient {
     async fn probe(&self, addr: &str) -> Result<(), PortCheckError> {
         self.direct.probe(addr).await
     }
-    async fn fence(&self, addrs: &[String], identity: &PeerCredentials, notice: &PromotionNotice) -> Result<PromotionAck, FenceError> {
-        if self.is_down.load(Ordering::Relaxed) {
-            return Err(FenceError::Unreachable("no route".to_owned()));
-        }
-        self.direct.fence(addrs, identity, notice).await
+    async fn fence(&self, addrs: &[String], identity: &PeerCredentials, notice: &PromotionNotice) -> Result<PromotionAck, CallError> {
+        self.reachable()?.fence(addrs, identity, notice).await
     }
-    async fn history(&self, _: &[String], _: &PeerCredentials, _: &[WalIndex]) -> Result<HistoryResponse, FenceError> {
-        Err(if self.is_down.load(Ordering::Relaxed) { FenceError::Unreachable("no route".to_owned()) } else { FenceError::Older })
+    async fn history(&self, addrs: &[String], identity: &PeerCredentials, wals: &[WalIndex]) -> Result<HistoryResponse, CallError> {
+        self.reachable()?.history(addrs, identity, wals).await
     }
-    async fn discover(&self, addrs: &[String], identity: &PeerCredentials, state: &SiteState) -> Result<SiteState, FenceError> {
-        self.direct.discover(addrs, identity, state).await
+    async fn discover(
+        &self,
+        addrs: &[String],
+        identity: &PeerCredentials,
+        state: &SiteState,
+        delivery: Delivery,
+    ) -> Result<SiteState, CallError> {
+        self.reachable()?.discover(addrs, identity, state, delivery).await
     }
     async fn call(
         &self,
@@ -70,8 +73,11 @@ impl PrimaryClient for FlakyPrimaryClient {
     ) -> Result<PrimaryWriteResponse, ForwardError> {
         self.direct.call(addrs, identity, request).await
     }
-    async fn greet(&self, addrs: &[String], identity: &PeerCredentials, generation: Generation) -> Result<(), String> {
-        self.direct.greet(addrs, identity, generation).await
+}
+
+impl FlakyMemberClient {
+    fn reachable(&self) -> Result<&Direct, CallError> {
+        if self.is_down.load(Ordering::Relaxed) { Err(CallError::NotSent("no route".to_owned())) } else { Ok(&self.direct) }
     }
 }
 
@@ -88,8 +94,8 @@ pub async fn primary() -> TestCore {
 }
 
 /// A secondary of `primary` with as many records (nothing is shipped in these tests), and the client for its calls.
-pub async fn secondary(primary: &TestCore, id: &str, seed: u64) -> (TestCore, Arc<FlakyPrimaryClient>) {
-    let line = Arc::new(FlakyPrimaryClient { direct: Direct(primary.core.clone(), Arc::default()), is_down: AtomicBool::new(false) });
+pub async fn secondary(primary: &TestCore, id: &str, seed: u64) -> (TestCore, Arc<FlakyMemberClient>) {
+    let line = Arc::new(FlakyMemberClient { direct: Direct(primary.core.clone(), Arc::default()), is_down: AtomicBool::new(false) });
     let core = TestCore::linked(&[], seed, line.clone()).await;
     let token = ActivationToken::read(&token_for(primary, id).await).unwrap();
     let target = JoinTarget { leader_api_addr: "http://primary".to_owned(), ..JoinTarget::default() };

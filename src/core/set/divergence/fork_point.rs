@@ -1,13 +1,13 @@
 //! Finds the writes of this cluster that another one of its replication set lacks, whichever of them has more.
 //!
-//! Both clusters compare positions of the records that they keep. Where records have expired, or the other version does not return
-//! positions, the promotions and timelines of the set show where the histories diverged.
+//! Both clusters compare positions of the records that they keep. Where records have expired, the promotions and timelines of the set show
+//! where the histories diverged.
 //!
 //! Not here: the search (`state_machine::DivergenceSearch`), what happens to such writes (`divergence`).
 
 use super::AbandonedHistory;
 use super::reconciler::Reconciler;
-use crate::set::protocol::{FenceError, HistoryResponse};
+use crate::set::protocol::{CallError, HistoryResponse};
 use crate::set::record::{KnownPrimary, PromotionRecord, divergence_point};
 use coffer_sdk::EngineError;
 use coffer_state_machine::{DivergencePoint, DivergenceSearch, HISTORY_PROBES_MAX, ReplicationRole, SyncState, WalLog};
@@ -49,8 +49,8 @@ impl LastCommonRecord {
     }
 }
 
-fn unreadable(error: StorageError) -> FenceError {
-    FenceError::Unreachable(error.to_string())
+fn unreadable(error: StorageError) -> CallError {
+    CallError::Unknown(error.to_string())
 }
 
 impl Reconciler {
@@ -67,13 +67,12 @@ impl Reconciler {
         Ok(HistoryResponse { is_dr: self.site.is_dr(), range, positions })
     }
 
-    async fn history_of(&self, primary: &KnownPrimary, wals: &[WalIndex]) -> Result<HistoryResponse, FenceError> {
-        let response = self.primary_client.history(&primary.cluster_addrs, &primary.identity, wals).await?;
-        if response.is_dr == self.site.is_dr() { Ok(response) } else { Err(FenceError::Older) }
+    async fn history_of(&self, primary: &KnownPrimary, wals: &[WalIndex]) -> Result<HistoryResponse, CallError> {
+        self.member_client.history(&primary.cluster_addrs, &primary.identity, wals).await
     }
 
     /// Finds where this cluster's records diverged from those of `primary`.
-    async fn search_records(&self, primary: &KnownPrimary) -> Result<DivergencePoint, FenceError> {
+    async fn search_records(&self, primary: &KnownPrimary) -> Result<DivergencePoint, CallError> {
         let ours = self.ctx.store.history_range(self.log).map_err(unreadable)?;
         // Most histories differ in their last records, or in none: then one request is enough.
         let newest: Vec<WalIndex> = (ours.first.wal.0..=ours.last.wal.0).rev().take(HISTORY_PROBES_MAX).map(WalIndex).collect();
@@ -93,11 +92,11 @@ impl Reconciler {
             }
             response = self.history_of(primary, &probes).await?;
         }
-        Err(FenceError::Unreachable("its records were removed during the comparison".to_owned()))
+        Err(CallError::Unknown("its records were removed during the comparison".to_owned()))
     }
 
     /// As [`Self::search_records`], for a copy with the filter `filter` that has had the positions `journal`, the newest first.
-    async fn search_journal(&self, primary: &KnownPrimary, journal: &[Position], filter: &[u8; 32]) -> Result<DivergencePoint, FenceError> {
+    async fn search_journal(&self, primary: &KnownPrimary, journal: &[Position], filter: &[u8; 32]) -> Result<DivergencePoint, CallError> {
         let mut point = DivergencePoint::Unknown;
         for positions in journal.chunks(HISTORY_PROBES_MAX) {
             let wals: Vec<WalIndex> = positions.iter().map(|position| position.wal).collect();
@@ -129,10 +128,7 @@ impl Reconciler {
         } else {
             self.search_records(primary).await
         };
-        match result {
-            Err(FenceError::Older) => Ok(DivergencePoint::Unknown),
-            result => result.map_err(|error| EngineError::Unavailable(format!("the primary's history cannot be compared: {error}"))),
-        }
+        result.map_err(|error| EngineError::Unavailable(format!("the primary's history cannot be compared: {error}")))
     }
 
     /// The history that this secondary abandons when it follows `primary`, which has the promotions `theirs` and the encoded

@@ -98,9 +98,6 @@ impl Divergence {
                 let items: Vec<DivergedPath> = items.into_iter().filter(is_due).collect();
                 if !items.is_empty() {
                     let result = self.send(call, &items, force, is_dry_run).await?;
-                    if is_dry_run && result.taken.len() + result.refused.len() < items.len() {
-                        return Err(EngineError::invalid("the primary runs an earlier version without dry runs of a hand-over"));
-                    }
                     taken += result.taken.len();
                     if !is_dry_run {
                         unmerged += self.settle_taken(call, items, result.taken).await?;
@@ -217,7 +214,7 @@ impl Divergence {
             let primary = RoleRecord::read(&mut self.begin()?, WalLog::Dr)?.primary;
             let primary = primary.ok_or_else(|| EngineError::invalid("this cluster has no DR primary: use update-primary first"))?;
             let write = forwarded(call, &request(items.collect()))?;
-            return result_of(self.primary_client.call(&primary.cluster_addrs, &primary.identity, write).await);
+            return result_of(self.member_client.call(&primary.cluster_addrs, &primary.identity, write).await);
         }
         let is_secondary = self.ctx.store.role().is_secondary();
         let (remote, own): (Vec<_>, Vec<_>) = items.partition(|item| is_secondary && item.local_rows.is_empty());

@@ -43,7 +43,7 @@ pub use timelines::TimelineService;
 use crate::access::token::TokenStore;
 use crate::base::{NodeContext, keys};
 use crate::mounts::MountTable;
-use crate::set::protocol::{PrimaryClient, Upstream};
+use crate::set::protocol::{MemberClient, Upstream};
 use crate::set::record::{PromotionRecord, promotions};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::EngineError;
@@ -57,7 +57,7 @@ pub struct Divergence {
     mounts: Arc<MountTable>,
     tokens: Arc<TokenStore>,
     upstream: Arc<dyn Upstream>,
-    primary_client: Arc<dyn PrimaryClient>,
+    member_client: Arc<dyn MemberClient>,
 }
 
 impl fmt::Debug for Divergence {
@@ -147,9 +147,9 @@ impl Divergence {
         mounts: Arc<MountTable>,
         tokens: Arc<TokenStore>,
         upstream: Arc<dyn Upstream>,
-        primary_client: Arc<dyn PrimaryClient>,
+        member_client: Arc<dyn MemberClient>,
     ) -> Self {
-        Self { ctx, mounts, tokens, upstream, primary_client }
+        Self { ctx, mounts, tokens, upstream, member_client }
     }
 
     fn begin(&self) -> Result<Txn, EngineError> {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::{Divergence, OwnWrites, own_writes};
 use crate::base::NodeContext;
-use crate::set::protocol::PrimaryClient;
+use crate::set::protocol::MemberClient;
 use crate::set::record::{PromotionRecord, RoleRecord, all_of_history, promotions};
 use crate::set::site::LocalSite;
 use crate::snapshots::Snapshots;
@@ -22,7 +22,7 @@ pub struct Reconciler {
     pub site: Arc<LocalSite>,
     pub divergence: Arc<Divergence>,
     pub snapshots: Arc<Snapshots>,
-    pub primary_client: Arc<dyn PrimaryClient>,
+    pub member_client: Arc<dyn MemberClient>,
 }
 
 impl Reconciler {
@@ -68,16 +68,12 @@ impl Reconciler {
     }
 
     /// Sets aside the writes that the primary lacks, before this copy is made equal to the primary's. `encoded` are the promotions that
-    /// the primary knows, and `history_start` is the oldest position that it retains, or zero.
+    /// the primary knows, and `history_start` is the oldest position that it retains.
     ///
     /// # Errors
     /// If that fails. Then nothing may be changed yet.
     pub async fn preserve_diverged_writes(&self, encoded: &[u8], timelines: &[u8], history_start: WalIndex) -> Result<(), EngineError> {
         self.ctx.write(|txn| self.site.retain_keys(txn)).await?;
-        if encoded.is_empty() {
-            tracing::warn!("the primary's version does not report its promotions, writes that it lacks are discarded");
-            return Ok(());
-        }
         let theirs: Option<Vec<PromotionRecord>> =
             serde_json::from_slice(encoded).map_err(|error| EngineError::Invalid(error.to_string()))?;
         let theirs = theirs.ok_or_else(|| EngineError::Unavailable("the primary cannot read its promotions".to_owned()))?;

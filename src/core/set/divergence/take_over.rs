@@ -45,7 +45,7 @@ pub(super) struct HandOverRequest {
     /// Whether newer values are replaced.
     pub force: bool,
     pub items: Vec<HandedItem>,
-    /// The paths of a dry run. They have a field of their own, which an earlier version ignores.
+    /// The paths of a dry run.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub trial_items: Vec<HandedItem>,
 }

@@ -75,7 +75,7 @@ async fn begin(ctx: &NodeContext, ends: &[(WalLog, WalIndex)]) -> Result<(), Wri
     written.await
 }
 
-/// `None` if the primary's version sends no timelines.
+/// `None` if the caller has no timelines of the primary.
 fn decode(encoded: &[u8]) -> Result<Option<Timelines>, EngineError> {
     if encoded.is_empty() {
         return Ok(None);

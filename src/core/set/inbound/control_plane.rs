@@ -40,6 +40,10 @@ impl ControlPlane for Replication {
         self.peers.encode_site_report().map_err(|error| error.to_string())
     }
 
+    async fn admit_primary(&self) -> Result<(), String> {
+        self.peers.admit_primary().await.map_err(|error| error.to_string())
+    }
+
     fn admit(&self, id: &str, report: &[u8]) -> Result<(), String> {
         self.peers.check_site_report(id, report).map_err(|error| error.to_string())
     }

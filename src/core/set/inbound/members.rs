@@ -2,38 +2,35 @@
 
 use futures::future::try_join;
 
+use crate::base::NodeCheck;
 use crate::set::Replication;
 use crate::set::peers::RESPONSE_TIME;
-use crate::set::protocol::{FenceError, MemberRequest, MemberResponse, SiteState};
+use crate::set::protocol::{CallError, MemberRequest, MemberResponse, SiteState};
 use coffer_sdk::EngineError;
-use coffer_types::Feature;
-
-const UNKNOWN_FEATURE: &str = "the active node runs an earlier version without support for this: upgrade the node first";
+use coffer_types::release;
 
 impl Replication {
     /// Handles the state of another member, and returns this cluster's. Must run on the active node.
     ///
     /// # Errors
-    /// `Refused` if the caller is no member; `Unreachable` if its state could not be stored.
-    pub async fn handle_discovery(&self, id: &str, fingerprint: &str, theirs: SiteState) -> Result<SiteState, FenceError> {
-        let exchange = async {
-            if !self.site.is_in_service() || !self.peers.is_member(&mut self.site.begin()?, id, fingerprint)? {
-                return Ok(None);
-            }
-            self.controller.observe_request(&theirs).await?;
-            let candidacy_response = match &theirs.candidacy {
-                Some(candidacy) => Some(self.peers.handle_candidacy(id, candidacy).await?),
-                None => None,
-            };
-            let response = match theirs.request.clone() {
-                Some(request) if self.site.belongs_to(&theirs.set) => Some(Box::new(self.handle_request(id, *request).await)),
-                _ => None,
-            };
-            Ok(Some(SiteState { candidacy_response, response, ..self.site.site_state()? }))
+    /// `Rejected` if the caller is no member; `NotSent` if its state could not be stored.
+    pub async fn handle_discovery(&self, id: &str, fingerprint: &str, theirs: SiteState) -> Result<SiteState, CallError> {
+        let not_run = |error: EngineError| CallError::NotSent(error.to_string());
+        let is_member = self.site.begin().and_then(|mut txn| self.peers.is_member(&mut txn, id, fingerprint));
+        if !self.site.is_in_service() || !is_member.map_err(not_run)? {
+            return Err(CallError::not_admitted("this cluster is not a member of that replication set"));
+        }
+        self.controller.observe_request(&theirs).await.map_err(not_run)?;
+        let candidacy_response = match &theirs.candidacy {
+            Some(candidacy) => Some(self.peers.handle_candidacy(id, candidacy).await.map_err(not_run)?),
+            None => None,
         };
-        let ours: Result<_, EngineError> = exchange.await;
-        ours.map_err(|error| FenceError::Unreachable(error.to_string()))?
-            .ok_or_else(|| FenceError::Refused("this cluster is not a member of that replication set".to_owned()))
+        let response = match theirs.request {
+            Some(request) if self.site.belongs_to(&theirs.set) => Some(Box::new(self.handle_request(id, *request).await)),
+            _ => None,
+        };
+        let ours = self.site.site_state().map_err(|error| CallError::Unknown(error.to_string()))?;
+        Ok(SiteState { candidacy_response, response, ..ours })
     }
 
     async fn handle_request(&self, sender: &str, request: MemberRequest) -> MemberResponse {
@@ -50,18 +47,13 @@ impl Replication {
             MemberRequest::Clusters => self.supervisor.own_clusters().map(MemberResponse::Clusters),
             MemberRequest::CheckPlugins(files) => Ok(MemberResponse::Plugins(self.check_nodes(&files).await)),
             MemberRequest::CheckAddrs(site) => Box::pin(self.peers.check_addrs(sender, &site)).await.map(|()| MemberResponse::Accepted),
-            MemberRequest::CheckFeature(name) => match Feature::named(&name) {
-                Some(feature) => self.check_feature(feature).await,
-                None => Err(EngineError::Unavailable(UNKNOWN_FEATURE.to_owned())),
-            },
+            MemberRequest::CheckFeature(name) => self.check_name(&name).await.map(|()| MemberResponse::Accepted),
+            MemberRequest::CheckSupport => self.run_node_check(NodeCheck::Responds).await.map(|()| MemberResponse::Accepted),
             MemberRequest::RootKey => self.serve_root_key().map(MemberResponse::RootKey),
             MemberRequest::IssueCertificate => self.peers.issue_next_certificate().await.map(MemberResponse::Certificate),
             MemberRequest::UseCertificate(fingerprint) => {
                 self.peers.use_next_certificate(&fingerprint).await.map(|()| MemberResponse::Accepted)
             }
-            MemberRequest::CheckSupport => self.check_feature(Feature::ReplicationConfig).await,
-            MemberRequest::CheckPortable => self.check_feature(Feature::Portable).await,
-            MemberRequest::CheckHistory => self.check_feature(Feature::History).await,
             // Boxed: the compiler limits the depth of nested futures.
             MemberRequest::CheckNotReplaced => self.supervisor.dr.check_not_replaced().await.map(|()| MemberResponse::Accepted),
             MemberRequest::Handoff(handoff) => {
@@ -74,19 +66,33 @@ impl Replication {
         })
     }
 
-    async fn check_feature(&self, feature: Feature) -> Result<MemberResponse, EngineError> {
-        // A silent node must not hold the response until the primary has given up.
-        let own_nodes = self.ctx.require_for_primary(feature, RESPONSE_TIME * 2 / 3);
+    /// Runs the check that a name of a release stands for. Most names need none, because every admitted node has their feature.
+    async fn check_name(&self, name: &str) -> Result<(), EngineError> {
+        match name {
+            release::OWN_NAME => self.run_node_check(NodeCheck::Upgraded).await,
+            release::ROOT_KEY_NAME => self.run_node_check(NodeCheck::RootKey).await,
+            _ if release::ALL_NODES_NAMES.contains(&name) => self.run_node_check(NodeCheck::Responds).await,
+            _ if release::NAMES.contains(&name) => Ok(()),
+            _ => Err(EngineError::Unavailable(format!("its active node lacks {name:?}: upgrade it"))),
+        }
+    }
+
+    async fn run_node_check(&self, check: NodeCheck) -> Result<(), EngineError> {
+        let own = async {
+            match check {
+                // A silent node must not hold the response until the primary has given up.
+                NodeCheck::Responds | NodeCheck::Upgraded => self.ctx.require_own_nodes(check, RESPONSE_TIME * 2 / 3).await,
+                NodeCheck::RootKey => {
+                    self.activation.seal.check_auto_seal().await.map_err(|error| EngineError::Unavailable(error.to_string()))
+                }
+            }
+        };
         let dr_secondaries = async {
             match self.dr() {
-                Some(dr) => dr.peers.require_feature(feature).await,
+                Some(dr) => dr.peers.require_of_secondaries(check).await,
                 None => Ok(()),
             }
         };
-        try_join(own_nodes, dr_secondaries).await?;
-        if feature == Feature::RootKeyEpochs {
-            self.activation.seal.check_auto_seal().await.map_err(|error| EngineError::Unavailable(error.to_string()))?;
-        }
-        Ok(MemberResponse::Accepted)
+        try_join(own, dr_secondaries).await.map(drop)
     }
 }

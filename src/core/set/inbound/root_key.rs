@@ -4,7 +4,7 @@ use futures::future::select_ok;
 
 use crate::base::{RootKey, WriteError};
 use crate::set::Replication;
-use crate::set::protocol::{MemberRequest, MemberResponse};
+use crate::set::protocol::GetRootKey;
 use crate::set::record::{Site, members};
 use coffer_sdk::EngineError;
 use coffer_state_machine::SyncState;
@@ -39,9 +39,8 @@ impl Replication {
             return Err("this cluster knows no other member".to_owned());
         }
         let fetch = async |site: &Site| {
-            let state = self.peers.request_in_time(site, MemberRequest::RootKey).await.map_err(|error| error.to_string())?;
-            let Some(MemberResponse::RootKey(encoded)) = state.response.as_deref() else { return Err(state.rejection()) };
-            let opened = own.decode_transfer(encoded).and_then(|theirs| theirs.open_keyring(keyring).ok());
+            let encoded = self.peers.call(site, GetRootKey).await.map_err(|error| error.to_string())?;
+            let opened = own.decode_transfer(&encoded).and_then(|theirs| theirs.open_keyring(keyring).ok());
             opened.map(|(root, _)| root).ok_or_else(|| "no member that responds has it".to_owned())
         };
         let fetches = Vec::from_iter(sites.iter().map(|site| Box::pin(fetch(site))));

@@ -5,7 +5,8 @@ use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 
 use super::Peers;
-use crate::set::protocol::{MemberRequest, MemberResponse, SiteState};
+use super::release::unconfirmed_release;
+use crate::set::protocol::{CallError, CheckAddrs, SiteState};
 use crate::set::record::{KnownPrimary, Site, members, own_authority};
 use crate::set::site::cannot;
 use coffer_crypto::cert::{PeerCredentials, SECONDARY_LIFE};
@@ -18,19 +19,19 @@ impl Peers {
     /// Of a cluster that joins `set`: requests the test from `primary`. Returns a warning if it fails for the addresses of the nodes.
     ///
     /// # Errors
-    /// If it fails for a configured `site_addr`.
+    /// If it fails for a configured `site_addr`, or the primary refuses the call.
     pub async fn request_addr_check(&self, primary: &KnownPrimary, set: &str) -> Result<Option<String>, EngineError> {
-        let request = MemberRequest::CheckAddrs(self.site.own_site(&mut self.site.begin()?)?);
-        let ours = SiteState { set: set.to_owned(), request: Some(Box::new(request)), ..SiteState::default() };
-        let theirs = self.primary_client.discover(&primary.cluster_addrs, &primary.identity, &ours).await;
-        match (theirs.ok().and_then(|theirs| theirs.response).as_deref(), &self.site.site_addr) {
-            (Some(MemberResponse::Accepted), _) => Ok(None),
-            (Some(MemberResponse::Invalid(reason)), None) => Ok(Some(format!("{reason}. {WITHOUT_WAY_BACK}"))),
-            (Some(MemberResponse::Invalid(reason)), Some(_)) => {
+        let call = CheckAddrs(self.site.own_site(&mut self.site.begin()?)?);
+        let ours = SiteState { set: set.to_owned(), ..SiteState::default() };
+        match (self.call_primary_as(ours, primary, call).await, &self.site.site_addr) {
+            (Ok(()), _) => Ok(None),
+            (Err(CallError::NotSent(reason)), _) => Err(unconfirmed_release(&reason)),
+            (Err(CallError::Rejected(EngineError::Invalid(reason))), None) => Ok(Some(format!("{reason}. {WITHOUT_WAY_BACK}"))),
+            (Err(CallError::Rejected(EngineError::Invalid(reason))), Some(_)) => {
                 Err(cannot(&format!("{reason}. Correct site_addr or the load balancer, and repeat the call with the same token")))
             }
-            (_, None) => Ok(None),
-            (_, Some(addr)) => Ok(Some(format!("The primary has not tested site_addr ({addr}). It may run an earlier version."))),
+            (Err(_), None) => Ok(None),
+            (Err(error), Some(addr)) => Ok(Some(format!("The primary has not tested site_addr ({addr}): {}.", error.reason()))),
         }
     }
 
@@ -59,9 +60,9 @@ impl Peers {
     }
 
     async fn check_addr(&self, addr: &str, expected: &PeerCredentials, others: &[(String, PeerCredentials)]) -> Result<(), String> {
-        let Err(reason) = self.primary_client.check_addr(addr, expected).await else { return Ok(()) };
-        if self.primary_client.probe(addr).await.is_ok() {
-            let results = join_all(others.iter().map(|(_, identity)| self.primary_client.check_addr(addr, identity))).await;
+        let Err(reason) = self.member_client.check_addr(addr, expected).await else { return Ok(()) };
+        if self.member_client.probe(addr).await.is_ok() {
+            let results = join_all(others.iter().map(|(_, identity)| self.member_client.check_addr(addr, identity))).await;
             if let Some(((id, _), _)) = others.iter().zip(results).find(|(_, result)| result.is_ok()) {
                 return Err(format!("{addr} leads to {id:?}"));
             }

@@ -5,32 +5,70 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::Peers;
-use crate::set::protocol::{Candidacy, Distance, FenceError, MemberRequest, MemberResponse, MemberStatus, SiteState};
+use crate::set::protocol::{CallError, Candidacy, Delivery, Distance, GetStatus, MemberCall, MemberResponse, MemberStatus, SiteState};
 use crate::set::record::{KnownPrimary, Member, MemberCredentials, NO_CREDENTIALS, Site};
 use coffer_crypto::cert::PeerCredentials;
+use coffer_sdk::EngineError;
 
 /// Time that a member has for a request, besides the time on the network.
 pub const RESPONSE_TIME: Duration = Duration::from_secs(3);
 
+const LEFT_SET: &str = "it has left the replication set";
+
 impl Peers {
+    /// Runs `call` at the member `site`, within [`RESPONSE_TIME`].
+    pub async fn call<C: MemberCall>(&self, site: &Site, call: C) -> Result<C::Reply, CallError> {
+        reply_in::<C>(self.within(site, RESPONSE_TIME, self.send(site, call)).await?)
+    }
+
+    /// Runs `call` at this secondary's primary, within the time limit of the transport.
+    pub async fn call_primary<C: MemberCall>(&self, primary: &KnownPrimary, call: C) -> Result<C::Reply, CallError> {
+        self.call_primary_as(self.own_state()?, primary, call).await
+    }
+
+    /// As [`Self::call_primary`], for a cluster whose state is `ours`.
+    pub(super) async fn call_primary_as<C: MemberCall>(
+        &self,
+        ours: SiteState,
+        primary: &KnownPrimary,
+        call: C,
+    ) -> Result<C::Reply, CallError> {
+        let ours = SiteState { request: Some(Box::new(call.into_request())), ..ours };
+        reply_in::<C>(self.member_client.discover(&primary.cluster_addrs, &primary.identity, &ours, C::DELIVERY).await?)
+    }
+
+    /// Sends `call` to the member `site`, and returns its state. [`reply_in`] reads the reply.
+    pub async fn send<C: MemberCall>(&self, site: &Site, call: C) -> Result<SiteState, CallError> {
+        self.exchange(site, SiteState { request: Some(Box::new(call.into_request())), ..self.own_state()? }, C::DELIVERY).await
+    }
+
+    /// # Errors
+    /// With a text for the operator.
+    pub async fn member_status(&self, member: &Member) -> Result<MemberStatus, String> {
+        self.call(&member.site, GetStatus).await.map_err(|error| error.reason())
+    }
+
     /// Sends this cluster's state to `member`, and returns that of the member.
-    pub async fn query(&self, member: &Member, candidacy: Option<Candidacy>) -> Result<SiteState, FenceError> {
-        let ours = self.site.site_state().map_err(|error| FenceError::Unreachable(error.to_string()))?;
-        let theirs = self.exchange(&member.site, SiteState { candidacy, ..ours }).await;
+    pub async fn query(&self, member: &Member, candidacy: Option<Candidacy>) -> Result<SiteState, CallError> {
+        let theirs = self.exchange(&member.site, SiteState { candidacy, ..self.own_state()? }, Delivery::Idempotent).await;
         theirs.inspect_err(|error| tracing::debug!(%error, member = member.site.api_addr, "failed to query a member"))
     }
 
-    async fn exchange(&self, site: &Site, ours: SiteState) -> Result<SiteState, FenceError> {
-        let theirs = self.primary_client.discover(&site.cluster_addrs, &self.identity_for(site)?, &ours).await?;
-        if theirs.set == ours.set { Ok(theirs) } else { Err(FenceError::Refused("it has left the replication set".to_owned())) }
+    async fn exchange(&self, site: &Site, ours: SiteState, delivery: Delivery) -> Result<SiteState, CallError> {
+        let theirs = self.member_client.discover(&site.cluster_addrs, &self.identity_for(site)?, &ours, delivery).await?;
+        if theirs.set == ours.set { Ok(theirs) } else { Err(CallError::not_admitted(LEFT_SET)) }
     }
 
-    fn credentials(&self) -> Result<MemberCredentials, FenceError> {
+    fn own_state(&self) -> Result<SiteState, CallError> {
+        self.site.site_state().map_err(|error| CallError::NotSent(error.to_string()))
+    }
+
+    fn credentials(&self) -> Result<MemberCredentials, CallError> {
         let credentials = self.site.begin().ok().and_then(|mut txn| MemberCredentials::read(&mut txn, self.log).ok()?);
-        credentials.ok_or_else(|| FenceError::Unreachable(NO_CREDENTIALS.to_owned()))
+        credentials.ok_or_else(|| CallError::NotSent(NO_CREDENTIALS.to_owned()))
     }
 
-    fn identity_for(&self, site: &Site) -> Result<PeerCredentials, FenceError> {
+    fn identity_for(&self, site: &Site) -> Result<PeerCredentials, CallError> {
         let credentials = self.credentials()?;
         let mut identity = credentials.for_site(site);
         if self.site.is_dr() {
@@ -41,7 +79,7 @@ impl Peers {
     }
 
     pub fn distance(&self, site: &Site) -> Distance {
-        self.identity_for(site).map(|identity| self.primary_client.distance(&site.cluster_addrs, &identity)).unwrap_or_default()
+        self.identity_for(site).map(|identity| self.member_client.distance(&site.cluster_addrs, &identity)).unwrap_or_default()
     }
 
     /// Waits for `call` to `site` for `response_time`, and for the time on the network.
@@ -49,68 +87,32 @@ impl Peers {
         &self,
         site: &Site,
         response_time: Duration,
-        call: impl Future<Output = Result<T, FenceError>>,
-    ) -> Result<T, FenceError> {
+        call: impl Future<Output = Result<T, CallError>>,
+    ) -> Result<T, CallError> {
         let limit = response_time + self.distance(site).allowance;
-        let timed_out = || FenceError::Unreachable(format!("{}: no response in time", site.cluster_addrs.join(", ")));
+        let timed_out = || CallError::Unknown(format!("{}: no response in time", site.cluster_addrs.join(", ")));
         timeout(limit, call).await.unwrap_or_else(|_| Err(timed_out()))
     }
 
     /// Opens the connection for calls to `site`, unless it is open.
     pub async fn connect(&self, site: &Site) -> Result<(), String> {
         let identity = self.identity_for(site).map_err(|error| error.to_string())?;
-        self.primary_client.connect(&site.cluster_addrs, &identity).await
+        self.member_client.connect(&site.cluster_addrs, &identity).await
     }
 
     /// Opens the connections of a secondary of `site`. They are pooled by credentials, so these must equal those of [`KnownPrimary`].
     pub async fn prepare_to_follow(&self, site: &Site) {
         if let Ok(credentials) = self.credentials() {
-            self.primary_client.prepare_to_follow(&site.cluster_addrs, &credentials.for_site(site)).await;
+            self.member_client.prepare_to_follow(&site.cluster_addrs, &credentials.for_site(site)).await;
         }
     }
+}
 
-    /// Sends `request` to the member at `site`. Returns its state, with the response.
-    pub async fn request_member(&self, site: &Site, request: MemberRequest) -> Result<SiteState, FenceError> {
-        self.exchange(site, self.state_with(request)?).await
-    }
-
-    /// As [`Self::request_member`], within a time limit.
-    pub async fn request_in_time(&self, site: &Site, request: MemberRequest) -> Result<SiteState, FenceError> {
-        self.within(site, RESPONSE_TIME, self.request_member(site, request)).await
-    }
-
-    /// Returns the response of `member` within a time limit, or the reason for the operator why it has not run `request`.
-    pub async fn call_member(&self, member: &Member, request: MemberRequest) -> Result<MemberResponse, String> {
-        let response = self.request_in_time(&member.site, request).await;
-        let theirs = response.map_err(|error| match error {
-            FenceError::Unreachable(reason) => format!("it does not respond ({reason})"),
-            error => format!("the call failed ({error})"),
-        })?;
-        match theirs.response.as_deref() {
-            None | Some(MemberResponse::Invalid(_) | MemberResponse::Unavailable(_)) => Err(theirs.rejection()),
-            Some(response) => Ok(response.clone()),
-        }
-    }
-
-    /// Sends `request` to this secondary's primary. Returns `None` if that runs an earlier version.
-    pub async fn request_primary(&self, primary: &KnownPrimary, request: MemberRequest) -> Result<Option<MemberResponse>, FenceError> {
-        match self.primary_client.discover(&primary.cluster_addrs, &primary.identity, &self.state_with(request)?).await {
-            Err(FenceError::Older) => Ok(None),
-            theirs => Ok(theirs?.response.map(|response| *response)),
-        }
-    }
-
-    fn state_with(&self, request: MemberRequest) -> Result<SiteState, FenceError> {
-        let ours = self.site.site_state().map_err(|error| FenceError::Unreachable(error.to_string()))?;
-        Ok(SiteState { request: Some(Box::new(request)), ..ours })
-    }
-
-    /// # Errors
-    /// With a text for the operator.
-    pub async fn member_status(&self, member: &Member) -> Result<MemberStatus, String> {
-        match self.call_member(member, MemberRequest::Status).await? {
-            MemberResponse::Status(status) => Ok(status),
-            _ => Err("its response is unexpected".to_owned()),
-        }
+/// Returns the reply to `C` in the state of the member that has run it.
+pub fn reply_in<C: MemberCall>(theirs: SiteState) -> Result<C::Reply, CallError> {
+    match *theirs.response.ok_or_else(|| CallError::not_admitted(LEFT_SET))? {
+        MemberResponse::Invalid(reason) => Err(CallError::Rejected(EngineError::Invalid(reason))),
+        MemberResponse::Unavailable(reason) => Err(CallError::Rejected(EngineError::Unavailable(reason))),
+        response => C::reply(response).ok_or_else(|| CallError::Unknown("its response is unexpected".to_owned())),
     }
 }

@@ -6,7 +6,7 @@ use tokio::time::{sleep, timeout};
 
 use super::Peers;
 use crate::base::keys;
-use crate::set::protocol::{MemberRequest, MemberResponse};
+use crate::set::protocol::{IssueCertificate, MemberCall, UseCertificate};
 use crate::set::record::{Member, MemberCredentials, NO_CREDENTIALS, RoleRecord, SecondaryRecord, own_authority};
 use coffer_barrier::Txn;
 use coffer_crypto::cert::{PeerCredentials, SECONDARY_LIFE};
@@ -46,17 +46,15 @@ impl Peers {
     /// # Errors
     /// With a text for the operator.
     pub async fn replace_certificate_of(&self, id: &str, record: &SecondaryRecord) -> Result<(), String> {
-        let member = record.member.as_ref().ok_or("it has never connected, or runs an earlier version")?;
-        let MemberResponse::Certificate(fingerprint) = self.call_twice(member, MemberRequest::IssueCertificate).await? else {
-            return Err("its response is unexpected".to_owned());
-        };
+        let member = record.member.as_ref().ok_or("it has never connected")?;
+        let fingerprint = self.call_twice(member, IssueCertificate).await?;
         let admitted = self.ctx.write(|txn| {
             let record = SecondaryRecord::read(txn, self.log, id)?.ok_or_else(|| EngineError::invalid("it was revoked"))?;
             txn.put(keys::secondary(self.log, id), SecondaryRecord { fingerprint: fingerprint.clone(), is_used: true, ..record }.row());
             Ok(())
         });
         admitted.await.map_err(|error| error.to_string())?;
-        self.call_twice(member, MemberRequest::UseCertificate(fingerprint.clone())).await?;
+        self.call_twice(member, UseCertificate(fingerprint.clone())).await?;
         let has_registered = || {
             let record = self.site.begin().ok().and_then(|mut txn| SecondaryRecord::read(&mut txn, self.log, id).ok()?);
             record.and_then(|record| record.member).is_some_and(|member| member.fingerprint == fingerprint)
@@ -70,12 +68,12 @@ impl Peers {
     }
 
     /// A new certificate of either site closes their connection, and the member may not have received that of the primary yet.
-    async fn call_twice(&self, member: &Member, request: MemberRequest) -> Result<MemberResponse, String> {
-        if let Ok(response) = self.call_member(member, request.clone()).await {
-            return Ok(response);
+    async fn call_twice<C: MemberCall + Clone>(&self, member: &Member, call: C) -> Result<C::Reply, String> {
+        if let Ok(reply) = self.call(&member.site, call.clone()).await {
+            return Ok(reply);
         }
         sleep(RETRY_DELAY).await;
-        self.call_member(member, request).await
+        self.call(&member.site, call).await.map_err(|error| error.reason())
     }
 
     /// Of a secondary: generates its next certificate, and returns the fingerprint.

@@ -5,20 +5,20 @@ mod calls;
 mod certificates;
 mod circuit_breaker;
 mod directory;
-mod features;
+mod node_checks;
 mod register;
+mod release;
 mod survey;
 
 use std::sync::Arc;
 
-pub use calls::RESPONSE_TIME;
+pub use calls::{RESPONSE_TIME, reply_in};
 pub use circuit_breaker::PrimaryCircuitBreaker;
 pub use directory::inherit;
 pub use survey::{Backlog, SurveyResult};
 
 use crate::base::{NodeContext, keys};
-use crate::set::feature_usage::FeatureUsage;
-use crate::set::protocol::PrimaryClient;
+use crate::set::protocol::MemberClient;
 use crate::set::record::{SecondaryRecord, members};
 use crate::set::site::LocalSite;
 use coffer_barrier::Txn;
@@ -32,8 +32,7 @@ pub struct Peers {
     pub ctx: Arc<NodeContext>,
     pub streams: ReplicationHandle,
     pub site: Arc<LocalSite>,
-    pub primary_client: Arc<dyn PrimaryClient>,
-    pub feature_usage: Arc<FeatureUsage>,
+    pub member_client: Arc<dyn MemberClient>,
 }
 
 impl Peers {

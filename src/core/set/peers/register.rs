@@ -11,7 +11,7 @@ use crate::set::protocol::LastRecord;
 use crate::set::record::{Member, MemberCredentials, RoleRecord, SecondaryRecord, StoredFilter, read_all};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::EngineError;
-use coffer_types::Feature;
+use coffer_types::release::Release;
 
 #[derive(Debug, Serialize, Deserialize)]
 struct StreamReport {
@@ -35,35 +35,24 @@ impl Peers {
 
     /// Checks the report of the secondary `id`, before its stream displaces an open one.
     pub fn check_site_report(&self, id: &str, encoded: &[u8]) -> Result<(), EngineError> {
-        let report = decode(id, encoded)?;
-        let supports = |feature| report.as_ref().is_some_and(|report| report.member.supports(feature));
-        // The primary enforces the protection of shared mounts. Without its stream, a secondary would lose writes in a promotion.
-        self.check_release(|feature| feature == Feature::DeletionProtection || supports(feature))?;
-
-        let mut txn = self.site.begin()?;
-        match SecondaryRecord::read(&mut txn, self.log, id)?.zip(report) {
-            Some((record, report)) => check_not_replaced(&record, &report.member),
+        let report = self.decode_site_report(id, encoded)?;
+        match SecondaryRecord::read(&mut self.site.begin()?, self.log, id)? {
+            Some(record) => check_not_replaced(&record, &report.member),
             None => Ok(()),
         }
     }
 
-    /// Checks that the release of a secondary `supports` each feature in use.
-    pub fn check_release(&self, supports: impl Fn(Feature) -> bool) -> Result<(), EngineError> {
-        match self.feature_usage.unsupported(supports)?.first() {
-            Some(feature) => {
-                Err(EngineError::Invalid(format!("this set uses {feature}, and the secondary runs an earlier version: upgrade it")))
-            }
-            None => Ok(()),
+    fn decode_site_report(&self, id: &str, encoded: &[u8]) -> Result<StreamReport, EngineError> {
+        let report = serde_json::from_slice::<StreamReport>(encoded).ok().filter(|report| report.member.is_within_limits(id));
+        if report.is_some() || encoded.is_empty() {
+            self.ctx.admit_release("the secondary", report.as_ref().map_or(Release::Unsupported, |report| report.member.release()))?;
         }
+        report.ok_or_else(|| EngineError::invalid("invalid site report"))
     }
 
-    /// Stores the report of the secondary `id`, and returns its last record. The report is empty if the secondary's version sends none.
+    /// Stores the report of the secondary `id`, and returns its last record.
     pub async fn store_site_report(&self, id: &str, encoded: &[u8]) -> Result<Option<LastRecord>, EngineError> {
-        let Some(StreamReport { member, filter, last_record }) = decode(id, encoded)? else {
-            self.clear_features(id).await?;
-            return Ok(None);
-        };
-
+        let StreamReport { member, filter, last_record } = self.decode_site_report(id, encoded)?;
         let stored = self.ctx.write(|txn| {
             let mut records = read_all::<SecondaryRecord>(txn, &keys::secondaries(self.log))?;
             let record = records.remove(id).filter(|record| record.has_certificate(&member.fingerprint));
@@ -89,29 +78,6 @@ impl Peers {
         stored.await?;
         Ok(last_record)
     }
-
-    /// Records that a member has returned to a release without site reports.
-    async fn clear_features(&self, id: &str) -> Result<(), EngineError> {
-        let cleared = self.ctx.write(|txn| {
-            if let Some(mut record) = SecondaryRecord::read(txn, self.log, id)?
-                && let Some(member) = record.member.as_mut().filter(|member| !member.features.is_empty())
-            {
-                member.features.clear();
-                txn.put(keys::secondary(self.log, id), record.row());
-            }
-            Ok(())
-        });
-        cleared.await?;
-        Ok(())
-    }
-}
-
-fn decode(id: &str, encoded: &[u8]) -> Result<Option<StreamReport>, EngineError> {
-    if encoded.is_empty() {
-        return Ok(None);
-    }
-    let report = serde_json::from_slice::<StreamReport>(encoded).ok().filter(|report| report.member.is_within_limits(id));
-    report.map(Some).ok_or_else(|| EngineError::invalid("invalid site report"))
 }
 
 /// A replaced cluster would confirm writes that a promotion never fetches from it.

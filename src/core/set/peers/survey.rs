@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::Peers;
 use crate::base::keys;
-use crate::set::protocol::{Candidacy, CandidacyResponse, MemberRequest, MemberResponse, SiteState};
+use crate::set::protocol::{Candidacy, CandidacyResponse, Delivery, GetTip, ReserveGeneration, SiteState};
 use crate::set::record::{Member, StoredFilter};
 use coffer_barrier::BarrierError;
 use coffer_pool::run_blocking;
@@ -53,15 +53,15 @@ pub enum Backlog {
 impl Peers {
     /// Requests the end of each member's log. With `reservation`, the member accepts that generation first.
     pub async fn request_tips(&self, members: BTreeMap<String, Member>, reservation: Option<Generation>) -> SurveyResult {
-        let request = MemberRequest::Tip { fence: reservation.map(|generation| generation.0) };
-        let responses = join_all(members.values().map(|member| self.call_member(member, request.clone()))).await;
+        let request = async |member: &Member| match reservation {
+            Some(generation) => self.call(&member.site, ReserveGeneration(generation)).await,
+            None => self.call(&member.site, GetTip).await,
+        };
+        let responses = join_all(members.values().map(request)).await;
         let own_wal = self.ctx.store.positions().of(self.log).wal.0;
         let mut result = SurveyResult::default();
         for ((id, member), response) in members.into_iter().zip(responses) {
-            let tip = response.and_then(|response| match response {
-                MemberResponse::Tip(tip) => Ok(tip),
-                _ => Err("its response is unexpected".to_owned()),
-            });
+            let tip = response.map_err(|error| error.reason());
             if let Ok(tip) = tip {
                 result.survey.latest = result.survey.latest.max(Generation(tip.latest));
                 result.backlogs.push(Backlog::Member {
@@ -169,8 +169,9 @@ impl Peers {
         let (Ok(Some(primary)), Ok(ours)) = (self.site.role_record().map(|record| record.primary), self.site.site_state()) else {
             return false;
         };
-        let limit = PROBE_TIME + self.primary_client.distance(&primary.cluster_addrs, &primary.identity).allowance;
-        let response = timeout(limit, self.primary_client.discover(&primary.cluster_addrs, &primary.identity, &ours)).await;
+        let limit = PROBE_TIME + self.member_client.distance(&primary.cluster_addrs, &primary.identity).allowance;
+        let response =
+            timeout(limit, self.member_client.discover(&primary.cluster_addrs, &primary.identity, &ours, Delivery::Idempotent)).await;
         matches!(response, Ok(Ok(SiteState { claim: Some(_), .. })))
     }
 }

@@ -5,12 +5,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use serde_json::Value;
 
-use super::notice::{FenceError, HistoryResponse, PromotionAck, PromotionNotice};
+use super::call::{CallError, Delivery};
+use super::notice::{HistoryResponse, PromotionAck, PromotionNotice};
 use super::state::SiteState;
 use super::upstream::{BootstrapPackage, ForwardError, PrimaryWriteRequest, PrimaryWriteResponse};
 use crate::node::seal::join::JoinTarget;
 use coffer_crypto::cert::PeerCredentials;
-use coffer_types::{Generation, Secret, WalIndex};
+use coffer_types::{Secret, WalIndex};
 
 /// An error of a check of a cluster port.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +33,7 @@ pub struct Distance {
 
 /// Calls to other members. They fail by themselves when a site is silent, after a time that follows from its round trips.
 #[async_trait]
-pub trait PrimaryClient: Send + Sync + 'static {
+pub trait MemberClient: Send + Sync + 'static {
     /// Unwraps `token` at the primary's API and returns the envelope. Idempotent with the same claim.
     ///
     /// # Errors
@@ -72,13 +73,13 @@ pub trait PrimaryClient: Send + Sync + 'static {
     /// Notifies the cluster at `addrs` that a generation has begun. `identity` names this cluster as its secondary.
     ///
     /// # Errors
-    /// See [`FenceError`].
-    async fn fence(&self, addrs: &[String], identity: &PeerCredentials, notice: &PromotionNotice) -> Result<PromotionAck, FenceError>;
+    /// See [`CallError`].
+    async fn fence(&self, addrs: &[String], identity: &PeerCredentials, notice: &PromotionNotice) -> Result<PromotionAck, CallError>;
     /// Requests positions of the history of the cluster at `addrs`, whose secondary `identity` names: those of the records `wals`.
     ///
     /// # Errors
-    /// See [`FenceError`]; [`FenceError::Older`] if its version does not return them.
-    async fn history(&self, addrs: &[String], identity: &PeerCredentials, wals: &[WalIndex]) -> Result<HistoryResponse, FenceError>;
+    /// See [`CallError`].
+    async fn history(&self, addrs: &[String], identity: &PeerCredentials, wals: &[WalIndex]) -> Result<HistoryResponse, CallError>;
     /// Sends a request to the active node of the primary at `addrs`.
     ///
     /// # Errors
@@ -92,12 +93,12 @@ pub trait PrimaryClient: Send + Sync + 'static {
     /// Exchanges states with the member at `addrs`.
     ///
     /// # Errors
-    /// See [`FenceError`].
-    async fn discover(&self, addrs: &[String], identity: &PeerCredentials, state: &SiteState) -> Result<SiteState, FenceError>;
-    /// Notifies a version that does not support [`Self::fence`]: a greeting with the later `generation` fences the primary. Its effect is
-    /// unknown.
-    ///
-    /// # Errors
-    /// With a text for the log.
-    async fn greet(&self, addrs: &[String], identity: &PeerCredentials, generation: Generation) -> Result<(), String>;
+    /// See [`CallError`].
+    async fn discover(
+        &self,
+        addrs: &[String],
+        identity: &PeerCredentials,
+        state: &SiteState,
+        delivery: Delivery,
+    ) -> Result<SiteState, CallError>;
 }

@@ -2,6 +2,7 @@
 
 mod call;
 mod client;
+mod member_calls;
 mod nodes;
 mod notice;
 mod plugin_files;
@@ -12,9 +13,13 @@ mod switchover;
 mod upstream;
 
 pub use call::{Call, CallError, Delivery};
-pub use client::{Distance, PortCheckError, PrimaryClient};
+pub use client::{Distance, MemberClient, PortCheckError};
+pub use member_calls::{
+    BeginDrill, CheckAddrs, CheckNodes, CheckNotReplaced, CheckPlugins, GetClusters, GetHealth, GetRootKey, GetStatus, GetTip, HandOff,
+    IssueCertificate, MemberCall, ProbeRelease, RequestDrill, RequestSwitchover, ReserveGeneration, UseCertificate,
+};
 pub use nodes::UpstreamNodes;
-pub use notice::{FenceError, HistoryResponse, PromotionAck, PromotionNotice};
+pub use notice::{HistoryResponse, PromotionAck, PromotionNotice};
 pub use plugin_files::{FileReport, FileReports};
 pub use requests::{DrillRequest, HealthScope, MemberRequest, MemberResponse};
 pub use state::{Candidacy, CandidacyResponse, LastRecord, PrimaryClaim, SiteState};

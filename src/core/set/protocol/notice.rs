@@ -32,24 +32,10 @@ pub struct PromotionAck {
     pub last_common_wal: Option<u64>,
 }
 
-/// An error of a call to another cluster about its promotions or its history.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum FenceError {
-    /// The cluster cannot be reached, or has no active node.
-    #[error("{0}")]
-    Unreachable(String),
-    /// The cluster does not admit this one.
-    #[error("{0}")]
-    Refused(String),
-    /// The cluster's version does not support the call.
-    #[error("its version does not support this call")]
-    Older,
-}
-
 /// Positions of a cluster's history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HistoryResponse {
-    /// Whether they belong to the DR log. Earlier versions return the shared log to DR secondaries too.
+    /// Whether they belong to the DR log.
     pub is_dr: bool,
     /// Which positions the kept records reach.
     pub range: HistoryRange,

@@ -1,15 +1,13 @@
-//! Requests between members. They travel in a [`SiteState`]; an earlier version ignores them, and sends no response.
+//! The messages of calls between members, which travel in a [`SiteState`](super::SiteState). Callers use `member_calls`.
 
 use serde::{Deserialize, Serialize};
 
 use super::plugin_files::FileReports;
-use super::state::SiteState;
 use super::status::MemberStatus;
 use super::switchover::{Handoff, SwitchoverReport, SwitchoverRequest};
 use crate::set::record::{Member, Site};
 use coffer_plugin::PluginFile;
 use coffer_rules::LogTip;
-use coffer_types::Feature;
 
 /// A request of another member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,14 +24,11 @@ pub enum MemberRequest {
         /// A generation that the member must accept first.
         fence: Option<u64>,
     },
-    /// Checks that the member's nodes and DR secondaries have the feature of this name.
+    /// Checks the member's nodes and DR secondaries, as this name of a [release](coffer_types::release) requires.
     CheckFeature(String),
-    /// Checks that the member would enforce `sys/replication/config`.
+    /// Checks that the member's nodes and DR secondaries respond.
+    #[serde(alias = "check_portable", alias = "check_history")]
     CheckSupport,
-    /// Checks that the member supports portable tokens.
-    CheckPortable,
-    /// Checks that the member would record and retain history.
-    CheckHistory,
     /// Checks that no DR secondary has replaced the member.
     CheckNotReplaced,
     /// Requests the member and its DR secondaries, as voters of the failover group.
@@ -79,18 +74,6 @@ pub enum HealthScope {
     Set,
 }
 
-impl MemberRequest {
-    /// Returns the check for `feature`, in the form that its first release understands.
-    pub fn check(feature: Feature) -> Self {
-        match feature {
-            Feature::ReplicationConfig => Self::CheckSupport,
-            Feature::Portable => Self::CheckPortable,
-            Feature::History => Self::CheckHistory,
-            _ => Self::CheckFeature(feature.to_string()),
-        }
-    }
-}
-
 /// The response to a [`MemberRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -119,15 +102,4 @@ pub enum MemberResponse {
     Invalid(String),
     /// The request has failed, with the reason.
     Unavailable(String),
-}
-
-impl SiteState {
-    /// The reason why the member has not carried out a request.
-    pub(crate) fn rejection(&self) -> String {
-        match self.response.as_deref() {
-            Some(MemberResponse::Invalid(reason) | MemberResponse::Unavailable(reason)) => reason.clone(),
-            Some(_) => "its role has changed since".to_owned(),
-            None => "its active node runs an earlier version".to_owned(),
-        }
-    }
 }

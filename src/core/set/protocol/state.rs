@@ -28,14 +28,6 @@ pub struct SiteState {
 }
 
 impl SiteState {
-    /// Reports whether a member may handle this request twice, even concurrently.
-    pub fn is_idempotent(&self) -> bool {
-        let changes_role = |request: &MemberRequest| {
-            matches!(request, MemberRequest::Switchover(_) | MemberRequest::Handoff(_) | MemberRequest::Tip { fence: Some(_) })
-        };
-        !self.request.as_deref().is_some_and(changes_role)
-    }
-
     /// Reports whether the response to this request contains records.
     pub fn wants_records(&self) -> bool {
         self.candidacy.as_ref().is_some_and(|candidacy| candidacy.wants_records)

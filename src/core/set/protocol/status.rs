@@ -9,7 +9,6 @@ use coffer_types::Generation;
 /// A member's description of itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberStatus {
-    /// `None` from a version without [`MemberRequest::CheckNotReplaced`](super::MemberRequest::CheckNotReplaced).
     pub(crate) cluster_id: Option<String>,
     pub(crate) state: MemberState,
     pub(crate) generation: u64,
@@ -24,9 +23,9 @@ pub struct MemberStatus {
     /// Of a primary: the secondaries that confirm its writes now.
     #[serde(default)]
     pub(crate) in_sync: BTreeSet<String>,
-    /// Of a performance member whose version reports it.
+    /// Of a performance member.
     pub local_data: Option<LocalData>,
-    /// The member's wall time, if its version reports it.
+    /// The member's wall time.
     pub(crate) now_ms: Option<u64>,
 }
 

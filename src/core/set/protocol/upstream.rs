@@ -10,7 +10,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
-use super::notice::{FenceError, HistoryResponse, PromotionAck, PromotionNotice};
+use super::call::CallError;
+use super::notice::{HistoryResponse, PromotionAck, PromotionNotice};
 use super::plugin_files::FileReport;
 use super::state::SiteState;
 use crate::access::control_group::Approval;
@@ -22,6 +23,7 @@ use coffer_rules::{Delegation, Durability};
 use coffer_sdk::{ByteStream, Caller, Operation, Request, StreamedBody};
 use coffer_shipping::AuditTrialResult;
 use coffer_types::limits::TOKEN_BYTES_MAX;
+use coffer_types::release::Release;
 use coffer_types::{Accessor, NamespaceId, Position, Timestamp, Ttl, WalIndex};
 
 /// Marks a forwarded request, which is never forwarded again. A client that sends the header affects only its own request.
@@ -319,11 +321,11 @@ pub trait SecondaryService: Send + Sync + 'static {
     /// Runs a shared write for a secondary, after authorizing it again with this cluster's policies. `None` if this node is no longer
     /// active: nothing has happened.
     async fn serve_call(&self, secondary_id: &str, call: PrimaryWriteRequest) -> Option<PrimaryWriteResponse>;
-    /// Returns what a new secondary needs, if the `features` of its release include those in use.
+    /// Returns what a new secondary needs, if its `release` is admitted.
     ///
     /// # Errors
     /// With a text for the secondary's operator.
-    async fn bootstrap(&self, secondary_id: &str, features: &[&str]) -> Result<BootstrapPackage, String>;
+    async fn bootstrap(&self, secondary_id: &str, release: Release) -> Result<BootstrapPackage, String>;
     /// Reports whether this cluster may be followed. If not, secondaries try other addresses: this is a DR secondary, or was replaced by one.
     fn is_in_service(&self) -> bool;
     /// Reports whether this cluster is a secondary itself. Calls then come from members that have yet to find the next primary.
@@ -335,15 +337,15 @@ pub trait SecondaryService: Send + Sync + 'static {
     /// Handles a promotion notice from a current or former secondary. Must run on the active node. This method also checks admission.
     ///
     /// # Errors
-    /// See [`FenceError`].
-    async fn fence(&self, secondary_id: &str, certificate: &str, notice: PromotionNotice) -> Result<PromotionAck, FenceError>;
+    /// See [`CallError`].
+    async fn fence(&self, secondary_id: &str, certificate: &str, notice: PromotionNotice) -> Result<PromotionAck, CallError>;
     /// Reports whether a certificate of another cluster's authority belongs to a current or revoked member of this cluster's set.
     fn knows_certificate(&self, id: &str, certificate: &str) -> bool;
     /// Exchanges states with another member. Must run on the active node. This method also checks admission.
     ///
     /// # Errors
-    /// See [`FenceError`].
-    async fn discover(&self, id: &str, certificate: &str, state: SiteState) -> Result<SiteState, FenceError>;
+    /// See [`CallError`].
+    async fn discover(&self, id: &str, certificate: &str, state: SiteState) -> Result<SiteState, CallError>;
     /// Returns positions of the log that secondaries follow: those of the records `wals`, as far as they are kept.
     ///
     /// # Errors

@@ -20,7 +20,8 @@ use coffer_barrier::{BarrierError, Txn};
 use coffer_crypto::cert::{ClusterCa, PeerCredentials};
 use coffer_sdk::EngineError;
 use coffer_state_machine::{ReplicationRole, WalLog};
-use coffer_types::{Feature, Scope, Secret, Timestamp};
+use coffer_types::release::Release;
+use coffer_types::{Scope, Secret, Timestamp};
 
 /// Maximum lengths of texts that are stored of another cluster, in bytes.
 pub(super) const TEXT_BYTES_MAX: usize = 256;
@@ -56,7 +57,7 @@ pub struct Member {
     /// Of a performance member that is a DR primary: its DR set and its generation there.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dr_generation: Option<(String, u64)>,
-    /// The features of its release; empty for 0.1.0.
+    /// The names that identify its release.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub features: Vec<String>,
 }
@@ -108,8 +109,8 @@ impl Member {
         self.site.is_within_limits() && self.features.len() <= FEATURES_MAX && texts.all(|text| text.len() <= TEXT_BYTES_MAX)
     }
 
-    pub(crate) fn supports(&self, feature: Feature) -> bool {
-        Feature::OF_ALL_MEMBERS.contains(&feature) || feature.is_among(&self.features)
+    pub(crate) fn release(&self) -> Release {
+        Release::of(&self.features)
     }
 
     /// Reports whether a DR failover has given the membership of `other` to this cluster.

@@ -11,7 +11,7 @@ use coffer_barrier::Txn;
 use coffer_rules::{Candidate, InSyncList, LogTip};
 use coffer_sdk::EngineError;
 use coffer_state_machine::SyncState;
-use coffer_types::Feature;
+use coffer_types::release;
 
 impl LocalSite {
     /// The id under which the other members know this cluster.
@@ -46,7 +46,7 @@ impl LocalSite {
         let dr_role = txn.reader().dr_role();
         let dr_set = if self.is_dr() { None } else { dr_role.set() };
         let dr_generation = dr_set.map(|set| (set.to_string(), dr_role.generation().0));
-        let features = Feature::NAMES.iter().copied().map(str::to_owned).collect();
+        let features = release::NAMES.map(str::to_owned).into();
         Ok(Member { fingerprint: certificate.fingerprint, site: self.own_site(txn)?, dr_generation, features })
     }
 

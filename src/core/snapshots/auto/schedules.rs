@@ -3,7 +3,7 @@
 use coffer_barrier::Txn;
 use coffer_health::Backup;
 use coffer_sdk::{EngineError, FieldData};
-use coffer_types::{Feature, Ttl};
+use coffer_types::Ttl;
 use serde_json::{Map, Value, json};
 
 use super::config::{self, AutoConfig, Owner, StorageTarget};
@@ -59,7 +59,7 @@ impl AutoSnapshots {
     ///
     /// # Errors
     /// If the configuration is invalid, or a node of the set could not run it.
-    pub async fn configure(&self, txn: &mut Txn, owner: Owner, name: &str, sent: &FieldData) -> Result<(), EngineError> {
+    pub fn configure(&self, txn: &mut Txn, owner: Owner, name: &str, sent: &FieldData) -> Result<(), EngineError> {
         if name.len() > NAME_BYTES_MAX || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte)) {
             return Err(EngineError::invalid("the name of a configuration has letters, digits, dots and dashes"));
         }
@@ -70,11 +70,7 @@ impl AutoSnapshots {
         if is_new && self.schedule(txn, name)?.is_some() {
             return Err(EngineError::invalid(NAME_TAKEN));
         }
-        config::change(txn, owner, name, sent)?;
-        if is_new && owner == Owner::Set {
-            self.ctx.require_feature(Feature::SetSnapshots).await?;
-        }
-        Ok(())
+        config::change(txn, owner, name, sent)
     }
 
     /// The configuration `name`, without its secrets.

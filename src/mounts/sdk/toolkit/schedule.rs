@@ -55,12 +55,6 @@ fn next((cron, zone): &(Cron, TimeZone), time: u64) -> Option<u64> {
 }
 
 impl Schedule {
-    /// Reports whether `text` is valid only in later releases. An earlier one would rotate at every interval.
-    pub fn is_extended(text: &str) -> bool {
-        let strict = CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed).build();
-        cron(text).is_ok() && strict.parse(text).is_err()
-    }
-
     /// Reads the schedule of a root credential. Omitted fields keep their values, and zero values clear them.
     pub(crate) fn read_optional(&mut self, data: &FieldData, now: u64) -> Result<(), EngineError> {
         let (period, schedule) = (data.ttl("rotation_period")?.map(|period| period.0), data.text("rotation_schedule")?);

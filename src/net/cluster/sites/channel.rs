@@ -14,13 +14,8 @@ use super::connection::{Lane, SiteConnection, SiteError};
 use super::pool::SiteRoutes;
 use super::route::{Node, Route};
 use super::search::{NodeResponse, Search, who_is_active};
+use coffer_core::set::Delivery;
 use coffer_failover::{Envelope, Response};
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Delivery {
-    AtMostOnce,
-    Idempotent,
-}
 
 /// One lane to one site.
 pub(super) struct Channel {
@@ -76,14 +71,20 @@ impl Channel {
             Err(error) => error,
         };
         let may_have_run = matches!(error, SiteError::Unknown(_));
-        if error == SiteError::Unsupported || (may_have_run && delivery == Delivery::AtMostOnce) {
+        if may_have_run && delivery == Delivery::AtMostOnce {
             return Err(error);
         }
-        let active = self.find().await?;
-        if active.has_same_connection(&node) && !may_have_run {
-            return Err(error);
-        }
-        self.watch(&active, estimate.silence_limit(), call(active.connection.clone())).await
+        let repeat = async {
+            let active = self.find().await?;
+            if active.has_same_connection(&node) && !may_have_run {
+                return Err(error);
+            }
+            self.watch(&active, estimate.silence_limit(), call(active.connection.clone())).await
+        };
+        repeat.await.map_err(|error| match error {
+            SiteError::Unreachable(reason) if may_have_run => SiteError::Unknown(reason),
+            error => error,
+        })
     }
 
     /// Waits for `call`, until `node` leaves a ping without a response for `patience`.

@@ -4,25 +4,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::StreamExt;
 use futures::future::join_all;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use super::channel::Delivery;
 use super::connection::{Lane, SiteConnection, SiteError};
 use super::pool::LANES;
 use super::route::DIAL_TIMEOUT;
 use super::{NO_RESPONSE, SiteTransport};
 use coffer_core::node::seal::join::JoinTarget;
 use coffer_core::set::claim::CLAIM;
-use coffer_core::set::{Distance, FenceError, HistoryResponse, PortCheckError, PrimaryClient, PromotionAck, PromotionNotice, SiteState};
+use coffer_core::set::{
+    CallError, Delivery, Distance, HistoryResponse, MemberClient, PortCheckError, PromotionAck, PromotionNotice, SiteState,
+};
 use coffer_core::{BootstrapPackage, ForwardError, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_crypto::cert::PeerCredentials;
 use coffer_failover::{Envelope, Response, VoterClient};
-use coffer_shipping::link::{FromSecondary, LinkError};
-use coffer_state_machine::WalLog;
-use coffer_types::{Generation, Position, Secret, WalIndex, host_and_port};
+use coffer_shipping::link::LinkError;
+use coffer_types::{Secret, WalIndex, host_and_port};
 
 /// Time limit of a call whose node responds to pings.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -81,7 +80,7 @@ async fn within<T>(limit: Duration, call: impl Future<Output = Result<T, SiteErr
 }
 
 #[async_trait]
-impl PrimaryClient for SiteClient {
+impl MemberClient for SiteClient {
     async fn unwrap(&self, target: &JoinTarget, token: &Secret<String>, claim: &Secret<String>) -> Result<Value, String> {
         self.api.request(target, "sys/wrapping/unwrap", Some(token), Some(json!({ (CLAIM): claim.expose() }))).await
     }
@@ -117,19 +116,24 @@ impl PrimaryClient for SiteClient {
         call.await.map_err(|error| LinkError::from(error).to_string())
     }
 
-    async fn fence(&self, addrs: &[String], identity: &PeerCredentials, notice: &PromotionNotice) -> Result<PromotionAck, FenceError> {
+    async fn fence(&self, addrs: &[String], identity: &PeerCredentials, notice: &PromotionNotice) -> Result<PromotionAck, CallError> {
         let fence = |node: Arc<dyn SiteConnection>| async move { node.fence(notice).await };
         Ok(self.transport.call((addrs, identity), Lane::Control, Delivery::Idempotent, fence).await?)
     }
 
-    async fn history(&self, addrs: &[String], identity: &PeerCredentials, wals: &[WalIndex]) -> Result<HistoryResponse, FenceError> {
+    async fn history(&self, addrs: &[String], identity: &PeerCredentials, wals: &[WalIndex]) -> Result<HistoryResponse, CallError> {
         let history = |node: Arc<dyn SiteConnection>| async move { node.history(wals).await };
         Ok(self.transport.call((addrs, identity), Lane::Control, Delivery::Idempotent, history).await?)
     }
 
-    async fn discover(&self, addrs: &[String], identity: &PeerCredentials, state: &SiteState) -> Result<SiteState, FenceError> {
+    async fn discover(
+        &self,
+        addrs: &[String],
+        identity: &PeerCredentials,
+        state: &SiteState,
+        delivery: Delivery,
+    ) -> Result<SiteState, CallError> {
         let lane = if state.wants_records() { Lane::Data } else { Lane::Control };
-        let delivery = if state.is_idempotent() { Delivery::Idempotent } else { Delivery::AtMostOnce };
         Ok(self.transport.call((addrs, identity), lane, delivery, |node| async move { node.discover(state).await }).await?)
     }
 
@@ -140,29 +144,6 @@ impl PrimaryClient for SiteClient {
         request: PrimaryWriteRequest,
     ) -> Result<PrimaryWriteResponse, ForwardError> {
         self.transport.write(addrs, identity, &request).await
-    }
-
-    async fn greet(&self, addrs: &[String], identity: &PeerCredentials, generation: Generation) -> Result<(), String> {
-        let greet = |node: Arc<dyn SiteConnection>| async move {
-            let link = node.link(WalLog::Performance).await?;
-            link.out.send(greeting(generation)).await.map_err(|_| SiteError::Unknown("the link is closed".to_owned()))?;
-            // The primary closes the link once it has handled the greeting.
-            link.incoming.for_each(|_| async {}).await;
-            Ok(())
-        };
-        self.transport.call((addrs, identity), Lane::Control, Delivery::Idempotent, greet).await.map_err(|error| error.to_string())
-    }
-}
-
-fn greeting(generation: Generation) -> FromSecondary {
-    FromSecondary::Hello {
-        have: Position::default(),
-        generation,
-        filling: false,
-        api_addr: String::new(),
-        cluster_addr: String::new(),
-        has_filters: true,
-        site: bytes::Bytes::new(),
     }
 }
 

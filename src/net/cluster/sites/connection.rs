@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use tokio::sync::watch;
 
-use coffer_core::set::{FenceError, HistoryResponse, PortCheckError, PromotionAck, PromotionNotice, SiteState};
+use coffer_core::set::{CallError, HistoryResponse, PortCheckError, PromotionAck, PromotionNotice, SiteState};
 use coffer_core::{BootstrapPackage, ForwardError, PeerNodeService, PrimaryWriteRequest, PrimaryWriteResponse, SecondaryService};
 use coffer_crypto::cert::PeerCredentials;
 use coffer_failover::{Envelope, Response};
@@ -34,20 +34,17 @@ pub enum SiteError {
     /// The node does not admit the caller. The call has not run.
     #[error("{0}")]
     Refused(String),
-    /// The node's version does not have the call.
-    #[error("its version does not support this call")]
-    Unsupported,
     /// The call may have run.
     #[error("{0}")]
     Unknown(String),
 }
 
-impl From<SiteError> for FenceError {
+impl From<SiteError> for CallError {
     fn from(error: SiteError) -> Self {
         match error {
-            SiteError::Unreachable(reason) | SiteError::Unknown(reason) => Self::Unreachable(reason),
-            SiteError::Refused(reason) => Self::Refused(reason),
-            SiteError::Unsupported => Self::Older,
+            SiteError::Unreachable(reason) => Self::NotSent(reason),
+            SiteError::Refused(reason) => Self::not_admitted(reason),
+            SiteError::Unknown(reason) => Self::Unknown(reason),
         }
     }
 }
@@ -55,7 +52,7 @@ impl From<SiteError> for FenceError {
 impl From<SiteError> for ForwardError {
     fn from(error: SiteError) -> Self {
         match error {
-            SiteError::Unreachable(_) | SiteError::Unsupported => Self::Unreachable(error.to_string()),
+            SiteError::Unreachable(reason) => Self::Unreachable(reason),
             SiteError::Refused(reason) => Self::Refused(reason),
             SiteError::Unknown(reason) => Self::Unknown(reason),
         }
@@ -65,7 +62,7 @@ impl From<SiteError> for ForwardError {
 impl From<SiteError> for LinkError {
     fn from(error: SiteError) -> Self {
         match error {
-            SiteError::Unreachable(_) | SiteError::Unsupported => Self::Unreachable(error.to_string()),
+            SiteError::Unreachable(reason) => Self::Unreachable(reason),
             SiteError::Refused(reason) => Self::Refused(reason),
             SiteError::Unknown(reason) => Self::Broken(reason),
         }

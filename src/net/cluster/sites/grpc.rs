@@ -31,7 +31,7 @@ use coffer_crypto::cert::PeerCredentials;
 use coffer_failover::{Envelope, Response};
 use coffer_shipping::link::{Duplex, FromPrimary, FromSecondary, LinkError};
 use coffer_state_machine::WalLog;
-use coffer_types::{Feature, WalIndex};
+use coffer_types::{WalIndex, release};
 use prost::Message;
 
 /// On a thin line, the response to a ping queues behind records. The link has heartbeats of its own.
@@ -134,7 +134,7 @@ impl SiteConnection for GrpcConnection {
     }
 
     async fn bootstrap(&self) -> Result<BootstrapPackage, SiteError> {
-        let request = BootstrapRequest { features: Feature::NAMES.iter().copied().map(str::to_owned).collect() };
+        let request = BootstrapRequest { features: release::NAMES.map(str::to_owned).into() };
         Ok(link_wire::read_package(self.client().bootstrap(request).await?.into_inner()))
     }
 
@@ -174,11 +174,11 @@ fn invalid_response(error: impl ToString) -> SiteError {
 impl From<Status> for SiteError {
     fn from(status: Status) -> Self {
         match Failure::of(&status) {
-            Failure::NotSent(reason) | Failure::Answered(Code::FailedPrecondition | Code::InvalidArgument, reason) => {
+            Failure::NotSent(reason)
+            | Failure::Answered(Code::FailedPrecondition | Code::InvalidArgument | Code::Unimplemented, reason) => {
                 Self::Unreachable(reason)
             }
             Failure::Answered(Code::PermissionDenied, reason) => Self::Refused(reason),
-            Failure::Answered(Code::Unimplemented, _) => Self::Unsupported,
             failure => Self::Unknown(failure.to_string()),
         }
     }

@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::SiteTransport;
-use super::channel::Delivery;
 use super::connection::{Lane, SiteConnection};
+use coffer_core::set::Delivery;
 use coffer_core::{ForwardError, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_shipping::link::{Duplex, FromPrimary, FromSecondary, Link, LinkError};
 use coffer_state_machine::WalLog;

@@ -21,7 +21,7 @@ use super::{Forwarder, GrpcDialer, PrimaryApi, PrimaryLink, RaftTransport, SiteC
 use crate::probe::probe;
 use crate::wire::replication::replication_client::ReplicationClient;
 use coffer_core::node::seal::join::JoinTarget;
-use coffer_core::set::{FenceError, PortCheckError, PrimaryClient, PromotionNotice, SuccessorCluster};
+use coffer_core::set::{CallError, MemberClient, PortCheckError, PromotionNotice, SuccessorCluster};
 use coffer_core::{AuditTrialResult, FORWARDED_HEADER, ForwardError, PrimaryContact, PrimaryWriteRequest, RawRequest, Upstream};
 use coffer_crypto::cert::{PeerCredentials, PeerId};
 use coffer_raft::Member;
@@ -30,7 +30,7 @@ use coffer_sdk::Operation;
 use coffer_shipping::link::{FilteredRecords, FromPrimary, FromSecondary, Link, LinkError};
 use coffer_shipping::page_hashes::{Differences, PageHashes};
 use coffer_shipping::{AuditReport, AuditTrial};
-use coffer_state_machine::{HISTORY_PROBES_MAX, Op, PAGES, PageId, PageSum, WalLog};
+use coffer_state_machine::{HISTORY_PROBES_MAX, Op, PageId, WalLog};
 use coffer_types::Secret;
 use coffer_types::{Clock, Generation, HistoryHash, NodeId, Position, RowKey, Scope, SetId, SystemClock, Timestamp, WalIndex};
 use serde_json::Value;
@@ -345,33 +345,23 @@ async fn all_messages_of_a_link_arrive_unchanged() {
             filling: true,
             api_addr: api_addr.clone(),
             cluster_addr: cluster_addr.clone(),
-            has_filters: true,
             site: bytes::Bytes::new(),
         },
         FromSecondary::Ack { upto: at(2) },
         FromSecondary::ComparePages {
-            scope: Scope::Shared,
-            hashes: PageHashes::All((0..PAGES).map(|n| PageSum([n.to_le_bytes()[0]; 32])).collect()),
-        },
-        FromSecondary::ComparePages {
             scope: Scope::Local,
-            hashes: PageHashes::Ranges {
-                round: 2,
-                part_pages: 256,
-                ranges: vec![(PageId(0), [[1; 16]; 16]), (PageId(4096), [[2; 16]; 16])],
-            },
+            hashes: PageHashes { round: 2, part_pages: 256, ranges: vec![(PageId(0), [[1; 16]; 16]), (PageId(4096), [[2; 16]; 16])] },
         },
         FromSecondary::FetchPages { scope: Scope::Local, pages: vec![PageId(0), PageId(65535)] },
-        FromSecondary::Heartbeat { sent: Timestamp(9), audit: None, diverged_writes: 3, features: vec!["namespaces".into()] },
+        FromSecondary::Heartbeat { sent: Timestamp(9), audit: AuditReport::default(), diverged_writes: 3 },
         FromSecondary::Heartbeat {
             sent: Timestamp(9),
-            audit: Some(AuditReport {
+            audit: AuditReport {
                 failing: [("file/".to_owned(), "no space".to_owned())].into(),
                 is_blocked: true,
                 tried: Some((3, Some("no folder".to_owned()))),
-            }),
+            },
             diverged_writes: 0,
-            features: Vec::new(),
         },
     ];
     for message in up {
@@ -387,7 +377,6 @@ async fn all_messages_of_a_link_arrive_unchanged() {
             promotions: Bytes::from_static(b"[]"),
             timelines: Bytes::from_static(b"[2]"),
             state: Some(Box::default()),
-            compares_ranges: true,
             history_start: WalIndex(3),
         },
         FromPrimary::Records { generation, after: at(5), records: vec![Bytes::from_static(b"\0\xff"), Bytes::from(vec![1; 1_000_000])] },
@@ -561,9 +550,9 @@ async fn a_secondary_receives_its_bootstrap_package_and_its_writes_are_run() {
 }
 
 #[tokio::test]
-async fn a_replaced_primary_is_notified_and_an_older_version_gets_a_greeting() {
+async fn a_replaced_primary_is_notified() {
     let ours = authority();
-    let mut rig = ListenerFixture::active(&ours, "a").await;
+    let rig = ListenerFixture::active(&ours, "a").await;
     let (identity, addrs) = (secondary(&ours, "emea"), [rig.addr.clone()]);
     let successor = SuccessorCluster { cluster_id: "c".to_owned(), cluster_addrs: vec!["s:1".to_owned()], api_addr: "http://s".to_owned() };
     let said = PromotionNotice { set: SetId::new("set"), generation: Generation(4), successor, last_common_wal: Some(7) };
@@ -571,19 +560,10 @@ async fn a_replaced_primary_is_notified_and_an_older_version_gets_a_greeting() {
     assert_eq!((heard.latest, heard.is_accepted, heard.position.wal), (Generation(4), true, WalIndex(7)));
     assert_eq!(*rig.fakes.heard.lock(), [format!("emea tells of {:?}", said.successor)]);
 
-    let telling = tokio::spawn({
-        let (addrs, identity) = (addrs.clone(), identity.clone());
-        async move { client().greet(&addrs, &identity, Generation(4)).await }
-    });
-    let (id, mut there) = rig.links.recv().await.unwrap();
-    let greeting = there.incoming.next().await.unwrap().unwrap();
-    assert!(id == "emea" && matches!(greeting, FromSecondary::Hello { generation: Generation(4), .. }), "{greeting:?}");
-    telling.abort();
-
     rig.fakes.admits.store(false, Ordering::SeqCst);
-    assert!(matches!(client().fence(&addrs, &identity, &said).await, Err(FenceError::Refused(why)) if why.contains("revoked")));
+    assert!(matches!(client().fence(&addrs, &identity, &said).await, Err(CallError::Rejected(why)) if why.to_string().contains("revoked")));
     rig.fakes.is_active.store(false, Ordering::SeqCst);
-    assert!(matches!(client().fence(&addrs, &identity, &said).await, Err(FenceError::Unreachable(_))));
+    assert!(matches!(client().fence(&addrs, &identity, &said).await, Err(CallError::NotSent(_))));
 }
 
 #[tokio::test]
@@ -596,9 +576,9 @@ async fn positions_of_the_history_are_limited_and_for_secondaries_only() {
     assert_eq!((history.range.first.wal, history.range.last.wal), (WalIndex(2), WalIndex(7)));
     assert_eq!(history.positions.iter().map(|position| position.wal).collect::<Vec<_>>(), wals[1..]);
     let refused = client().history(&addrs, &identity, &wals).await;
-    assert!(matches!(&refused, Err(FenceError::Unreachable(why)) if why.contains("65 records, the limit is 64")), "{refused:?}");
+    assert!(matches!(&refused, Err(CallError::NotSent(why)) if why.contains("65 records, the limit is 64")), "{refused:?}");
     rig.fakes.admits.store(false, Ordering::SeqCst);
-    assert!(matches!(client().history(&addrs, &identity, &[]).await, Err(FenceError::Refused(_))));
+    assert!(matches!(client().history(&addrs, &identity, &[]).await, Err(CallError::Rejected(_))));
 }
 
 #[tokio::test]

@@ -116,13 +116,18 @@ fn check_process(site: &Site, node: &Node, process: &Process, findings: &mut Fin
 
 fn check_releases(set: &Set, findings: &mut Findings) {
     let mut by_release: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for (site, node) in set.nodes().filter(|(_, node)| node.state != NodeState::Unreachable) {
-        let release = node.process.as_ref().map_or("an earlier release", |process| &process.release);
-        by_release.entry(release).or_default().push(format!("{} at {}", node.name, site.id));
+    for (site, node) in set.nodes() {
+        if let Some(process) = &node.process {
+            by_release.entry(&process.release).or_default().push(format!("{} at {}", node.name, site.id));
+        }
     }
     if by_release.len() > 1 {
         let groups: Vec<String> = by_release.iter().map(|(release, nodes)| format!("{release} on {}", nodes.join(", "))).collect();
         let message = format!("Nodes run different releases: {}.", groups.join("; "));
-        findings.add(Kind::MixedReleases, Notice, Subject::Set, message, "Finish the upgrade: `coffer operator restart -all`.");
+        findings.add(Kind::MixedReleases, Notice, Subject::Set, message, "Upgrade the other nodes: `coffer operator restart -all`.");
+    } else if set.sites.iter().any(|site| site.is_upgrade_unfinished) {
+        let message = "The upgrade is not finished: nodes of the previous release can still start and join.".to_owned();
+        let advice = "Once you no longer need the way back, run `coffer operator finish-upgrade`.";
+        findings.add(Kind::UpgradeUnfinished, Warning, Subject::Set, message, advice);
     }
 }

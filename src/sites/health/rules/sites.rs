@@ -181,13 +181,7 @@ fn check_link(set: &Set, site: &Site, findings: &mut Findings) {
         }
         _ if site.nodes.is_empty() => {
             let message = format!("The nodes of {id} are unknown: {}.", site.error.as_deref().unwrap_or("it has not reported them"));
-            findings.add(
-                Kind::NodeUnreachable,
-                Warning,
-                subject,
-                message,
-                "Upgrade the site if it runs an earlier release, or check its log.",
-            );
+            findings.add(Kind::NodeUnreachable, Warning, subject, message, "Check the log of its active node.");
         }
         _ => {}
     }

@@ -150,7 +150,6 @@ fn hello(store: &MemStore, log: WalLog) -> FromSecondary {
         filling: false,
         api_addr: String::new(),
         cluster_addr: String::new(),
-        has_filters: true,
         site: bytes::Bytes::new(),
     }
 }

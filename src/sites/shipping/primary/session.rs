@@ -140,9 +140,6 @@ impl<'s> Session<'s> {
                     Some(Ok(message)) => {
                         last_message_at = Instant::now();
                         self.update_status(&message);
-                        if self.filter.is_some() && matches!(message, FromSecondary::Hello { has_filters: false, .. }) {
-                            return "the secondary has a paths filter, which its version does not support: upgrade the secondary".to_owned();
-                        }
                         ShipEvent::Received(message)
                     }
                 },
@@ -198,8 +195,7 @@ impl<'s> Session<'s> {
                         if let FromPrimary::Streaming { timelines, .. } | FromPrimary::Resync { timelines, .. } = &mut message {
                             *timelines = self.services.control.encoded_timelines();
                         }
-                        if let FromPrimary::Resync { promotions, state, compares_ranges, history_start, .. } = &mut message {
-                            *compares_ranges = true;
+                        if let FromPrimary::Resync { promotions, state, history_start, .. } = &mut message {
                             *history_start = self.parts().store.history_range(self.parts().log)?.first.wal;
                             *promotions = self.services.control.encoded_promotions();
                             let reader = self.snapshot.as_ref().map(|(reader, _)| reader).filter(|_| self.parts().log == WalLog::Dr);
@@ -400,11 +396,10 @@ impl<'s> Session<'s> {
     fn update_status(&mut self, message: &FromSecondary) {
         let now = self.parts().clock.now();
         match message {
-            FromSecondary::Heartbeat { audit, diverged_writes, features, .. } => {
+            FromSecondary::Heartbeat { audit, diverged_writes, .. } => {
                 self.update_diverged_writes(*diverged_writes);
-                self.shared.status.of_secondary(&self.id, |peer| peer.features.clone_from(features));
-                self.pending_trials.handle_report(&self.id, audit.as_ref());
-                self.update_audit_report(audit.clone().unwrap_or_default());
+                self.pending_trials.handle_report(&self.id, audit);
+                self.update_audit_report(audit.clone());
             }
             FromSecondary::ComparePages { .. } | FromSecondary::FetchPages { .. } => {
                 ::metrics::counter!(metrics::COMPARISON_ROUNDS).increment(1);
@@ -414,15 +409,14 @@ impl<'s> Session<'s> {
         self.shared.status.of_secondary(&self.id, |peer| {
             (peer.heard, peer.last_heartbeat) = (now, now);
             match message {
-                FromSecondary::Hello { have, api_addr, cluster_addr, has_filters, .. } => {
-                    peer.lacks_filters = !has_filters;
+                FromSecondary::Hello { have, api_addr, cluster_addr, .. } => {
                     peer.api_addr.clone_from(api_addr);
                     peer.cluster_addrs = cluster_addr.split(',').map(coffer_types::url_of).collect();
                     peer.cluster_addr = peer.cluster_addrs.first().cloned().unwrap_or_default();
                     peer.freshness.reach(have.wal);
                 }
                 // A heartbeat with the result of an audit device test is no response to ours.
-                FromSecondary::Heartbeat { sent, audit, .. } if audit.as_ref().is_none_or(|report| report.tried.is_none()) => {
+                FromSecondary::Heartbeat { sent, audit, .. } if audit.tried.is_none() => {
                     peer.heartbeat_ms = now.0.saturating_sub(self.beat.0);
                     ::metrics::histogram!(metrics::ECHO).record(f64::from(u32::try_from(peer.heartbeat_ms).unwrap_or(u32::MAX)));
                     // The secondary sent it about halfway between our heartbeat and now.

@@ -149,7 +149,6 @@ impl Shipper {
                             promotions: Bytes::new(),
                             timelines: Bytes::new(),
                             state: None,
-                            compares_ranges: false,
                             history_start: WalIndex(0),
                         },
                         out,
@@ -314,7 +313,6 @@ mod tests {
             filling,
             api_addr,
             cluster_addr,
-            has_filters: true,
             site: bytes::Bytes::new(),
         })
     }
@@ -433,10 +431,10 @@ mod tests {
         let resync = step(&mut shipper, ShipEvent::Snapshot(Position::default()));
         assert!(matches!(&resync[0], ShipAction::Send(FromPrimary::Resync { .. })));
         step(&mut shipper, ShipEvent::Drained);
-        let sums = PageHashes::All(vec![Default::default(); coffer_state_machine::PAGES]);
+        let sums = PageHashes { round: 1, part_pages: 1, ranges: vec![(PageId(0), Default::default())] };
         let compare = FromSecondary::ComparePages { scope: Scope::Shared, hashes: sums.clone() };
         assert_eq!(step(&mut shipper, ShipEvent::Received(compare)), [ShipAction::Compare(Scope::Shared, sums)]);
-        step(&mut shipper, ShipEvent::Differing(Differences { round: 0, pages: vec![PageId(1), PageId(2)] }));
+        step(&mut shipper, ShipEvent::Differing(Differences { round: 1, pages: vec![PageId(1), PageId(2)] }));
         let fetch = FromSecondary::FetchPages { scope: Scope::Shared, pages: vec![PageId(1), PageId(2)] };
         assert_eq!(step(&mut shipper, ShipEvent::Received(fetch.clone())), []);
         assert_eq!(step(&mut shipper, ShipEvent::Drained), [ShipAction::SendPage(Scope::Shared, PageId(1))]);

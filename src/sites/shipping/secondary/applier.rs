@@ -212,9 +212,9 @@ impl Applier {
     fn receive(&mut self, message: FromPrimary, out: &mut Vec<ApplyAction>) {
         match message {
             FromPrimary::Streaming { .. } => self.state = State::Streaming(VecDeque::new()),
-            FromPrimary::Resync { generation, snapshot, state, compares_ranges, .. } => {
+            FromPrimary::Resync { generation, snapshot, state, .. } => {
                 self.state = State::Greeting;
-                self.snapshot = Some(SyncTarget { position: snapshot, set: self.set.clone(), generation, state, compares_ranges });
+                self.snapshot = Some(SyncTarget { position: snapshot, set: self.set.clone(), generation, state });
                 self.compare(out);
             }
             FromPrimary::Records { generation, after, records } => {
@@ -362,7 +362,7 @@ impl Applier {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::page_hashes::{Differences, PageHashes};
+    use crate::page_hashes::Differences;
 
     const GENERATION: Generation = Generation(2);
 
@@ -461,16 +461,17 @@ mod tests {
             promotions: Bytes::new(),
             timelines: Bytes::new(),
             state: None,
-            compares_ranges: false,
             history_start: coffer_types::WalIndex(0),
         };
         assert_eq!(step(&mut applier, ApplyEvent::Received(resync)), [ApplyAction::ReadOwnSums(Scope::Shared)]);
         assert_eq!(applier.phase(), Phase::Comparing);
-        let compare = ApplyAction::Send(FromSecondary::ComparePages { scope: Scope::Shared, hashes: PageHashes::All(Vec::new()) });
-        assert_eq!(step(&mut applier, ApplyEvent::OwnSums(Vec::new())), [compare]);
-        let pages = vec![PageId(7)];
-        let fetch = ApplyAction::Send(FromSecondary::FetchPages { scope: Scope::Shared, pages: pages.clone() });
-        assert_eq!(step(&mut applier, ApplyEvent::Received(FromPrimary::Differing(Differences { round: 0, pages }))), [fetch]);
+        let mut actions = step(&mut applier, ApplyEvent::OwnSums(vec![Default::default(); coffer_state_machine::PAGES]));
+        while let [ApplyAction::Send(FromSecondary::ComparePages { scope: Scope::Shared, hashes })] = actions.as_slice() {
+            let first_of_part = PageId(if hashes.part_pages == 1 { 7 } else { 0 });
+            let differences = Differences { round: hashes.round, pages: vec![first_of_part] };
+            actions = step(&mut applier, ApplyEvent::Received(FromPrimary::Differing(differences)));
+        }
+        assert_eq!(actions, [ApplyAction::Send(FromSecondary::FetchPages { scope: Scope::Shared, pages: vec![PageId(7)] })]);
         let rows = FromPrimary::Rows { page: PageId(7), rows: vec![("a".to_owned(), Bytes::new())], is_last: true };
         assert_eq!(step(&mut applier, ApplyEvent::Received(rows)), [ApplyAction::ReadOwnRows(Scope::Shared, PageId(7))]);
         let own = vec![(Arc::from("b"), Bytes::new())];
@@ -493,7 +494,6 @@ mod tests {
             promotions: Bytes::new(),
             timelines: Bytes::new(),
             state: None,
-            compares_ranges: false,
             history_start: coffer_types::WalIndex(0),
         };
         assert_eq!(step(&mut applier, ApplyEvent::Received(resync)), []);

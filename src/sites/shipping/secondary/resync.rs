@@ -14,7 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::link::FromSecondary;
-use crate::page_hashes::{Differences, PageHashes, RangeSearch, SearchStep};
+use crate::page_hashes::{Differences, RangeSearch, SearchStep};
 use coffer_state_machine::{Command, DrCommand, DrState, Op, PageId, PageSum};
 use coffer_types::limits::{BATCH_OPS_MAX, FRAME_BYTES_MAX};
 use coffer_types::{Generation, Position, RowKey, Scope, SetId, Timestamp};
@@ -61,8 +61,6 @@ pub struct SyncTarget {
     pub generation: Generation,
     /// Of a DR primary: its state besides rows.
     pub state: Option<Box<DrState>>,
-    /// Whether the primary's version compares ranges of pages.
-    pub compares_ranges: bool,
 }
 
 impl SyncTarget {
@@ -152,14 +150,13 @@ impl Resync {
 
     /// Handles this cluster's page hashes.
     pub fn own_sums(&mut self, pages: Vec<PageSum>, out: &mut Vec<ResyncAction>) {
-        let hashes = if self.target.compares_ranges { self.search.begin(pages) } else { PageHashes::All(pages) };
+        let hashes = self.search.begin(pages);
         out.push(ResyncAction::Send(FromSecondary::ComparePages { scope: self.scope, hashes }));
     }
 
     /// Handles the primary's response to page hashes.
     pub fn compared(&mut self, differences: Differences, out: &mut Vec<ResyncAction>) {
-        let step = if self.target.compares_ranges { self.search.step(differences) } else { Some(SearchStep::Done(differences.pages)) };
-        match step {
+        match self.search.step(differences) {
             Some(SearchStep::Send(hashes)) => out.push(ResyncAction::Send(FromSecondary::ComparePages { scope: self.scope, hashes })),
             Some(SearchStep::Done(pages)) => self.differing(pages, out),
             None => {}
@@ -301,7 +298,7 @@ mod tests {
     type Rows = BTreeMap<String, Bytes>;
 
     fn target() -> SyncTarget {
-        SyncTarget { position: Position::default(), set: SetId::new("set"), generation: Generation(1), state: None, compares_ranges: false }
+        SyncTarget { position: Position::default(), set: SetId::new("set"), generation: Generation(1), state: None }
     }
 
     fn sums(rows: &Rows) -> BTreeMap<PageId, PageSum> {

@@ -18,7 +18,7 @@ use crate::{ActiveServices, AuditProbe, AuditReport, AuditTrial, AuditTrialResul
 use coffer_raft::CommitError;
 use coffer_state_machine::{ApplyOutcome, Command, ReplicationRole, SyncState, WalLog, page_of};
 use coffer_storage::StorageError;
-use coffer_types::{Feature, SetId, Timestamp, WalIndex};
+use coffer_types::{SetId, Timestamp, WalIndex};
 
 /// Time without a byte after which the stream is closed. A primary sends a heartbeat each second.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
@@ -82,6 +82,9 @@ impl<'s> ApplySession<'s> {
 
     /// Serves the stream until it ends, and returns the reason.
     pub async fn run(&mut self, stream: Duplex<FromSecondary, FromPrimary>) -> String {
+        if let Err(why) = self.services.control.admit_primary().await {
+            return why;
+        }
         let ended = self.serve(stream).await;
         self.stale.take().map_or(ended, |(_, why)| why)
     }
@@ -255,20 +258,12 @@ impl<'s> ApplySession<'s> {
             filling: matches!(role, ReplicationRole::Secondary { sync: SyncState::Initial, .. }),
             api_addr: me.api_addr.clone(),
             cluster_addr,
-            has_filters: true,
             site,
         }
     }
 
     fn heartbeat(&self, audit: AuditReport) -> FromSecondary {
-        // For primaries of earlier releases. Later features are in the site report.
-        let features = Feature::OF_ALL_MEMBERS.map(|feature| feature.to_string()).into();
-        FromSecondary::Heartbeat {
-            sent: self.parts().clock.now(),
-            audit: Some(audit),
-            diverged_writes: self.services.control.diverged_writes(),
-            features,
-        }
+        FromSecondary::Heartbeat { sent: self.parts().clock.now(), audit, diverged_writes: self.services.control.diverged_writes() }
     }
 
     fn beat(&mut self, theirs: Timestamp, echo: Timestamp, position: coffer_types::Position, (api_addr, cluster_addr): (String, String)) {

@@ -24,12 +24,12 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::apply::adapter::StateMachine;
 use crate::log::space::DiskSpace;
+use crate::metrics;
 use crate::network::contact::RoundTrips;
 use crate::network::transport::{RaftRpc, Transport};
-use crate::network::wire::{FEATURES_REQUEST, KNOWS_RESTORE, decode, encode};
+use crate::network::wire::{decode, encode};
 use crate::types::{MemberInfo, Types};
-use crate::{NodeFeatures, metrics};
-use coffer_types::{Feature, NodeId};
+use coffer_types::NodeId;
 
 /// Number of heartbeats between two checks of a leader.
 const CHECK_BEATS: u32 = 5;
@@ -121,30 +121,6 @@ impl LatencyMonitor {
         let took = self.ping_majority(&others).await.ok_or("no majority answers")?;
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         Ok(encode(&LatencyReport { micros, is_disk_full: self.space.is_low() }))
-    }
-
-    /// See [`Consensus::features_of_others`](crate::Consensus::features_of_others).
-    pub async fn features_of_others(&self, time_limit: Duration) -> Vec<NodeFeatures> {
-        let others: Vec<(u64, MemberInfo)> = {
-            let metrics = self.raft.metrics();
-            let now = metrics.borrow_watched();
-            now.membership_config.membership().nodes().filter(|(id, _)| **id != now.id).map(|(id, seat)| (*id, seat.clone())).collect()
-        };
-        let query = async |(id, seat): (u64, MemberInfo)| {
-            let features = timeout(time_limit, self.features_of(id, &seat)).await.ok().flatten();
-            NodeFeatures { node: seat.member.name, features }
-        };
-        join_all(others.into_iter().map(query)).await
-    }
-
-    /// The first releases respond only to a plain ping.
-    async fn features_of(&self, id: u64, seat: &MemberInfo) -> Option<Vec<String>> {
-        let ping = |message| self.transport.call(NodeId(id), &seat.member, RaftRpc::Ping, message);
-        let plain = ping(Bytes::new()).await.ok()?;
-        let listed = ping(Bytes::from_static(FEATURES_REQUEST)).await;
-        let mut features: Vec<String> = listed.ok().and_then(|response| decode(&response).ok()).unwrap_or_default();
-        features.extend((plain == KNOWS_RESTORE).then(|| Feature::Restore.to_string()));
-        Some(features)
     }
 
     async fn ping_majority(&self, others: &[(u64, MemberInfo)]) -> Option<Duration> {

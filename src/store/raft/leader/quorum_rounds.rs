@@ -1,7 +1,7 @@
 //! Confirms leadership with a quorum, as etcd does: one round of messages at a time, shared by all reads that began before it.
 //!
 //! A round asks the nearest majority whether it has voted in a later term. A later leader needs the vote of one of these nodes, so if none
-//! has, no other node led when the round began. If one of them is slow, away, or runs an earlier version, heartbeats to all nodes follow.
+//! has, no other node led when the round began. If one of them is slow or away, heartbeats to all nodes follow.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -9,7 +9,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use openraft::async_runtime::watch::WatchReceiver;
@@ -24,17 +23,16 @@ use crate::apply::adapter::StateMachine;
 use crate::log::LogControl;
 use crate::network::coalescing::AppendCoalescer;
 use crate::network::transport::{RaftRpc, Transport};
-use crate::network::wire::{FEATURES_REQUEST, decode, encode};
+use crate::network::wire::{decode, encode};
 use crate::types::{LogId, Types, index_of};
 use crate::{StaleReadError, metrics};
-use coffer_types::{Feature, NodeId};
+use coffer_types::NodeId;
 
 /// Timeout of a linearizable read on the leader: a leader that can't reach its followers for this time can't prove that it leads.
 pub(super) const READ_WAIT: Duration = Duration::from_secs(5);
 /// Timeout of a linearizable read on a follower. It is short, because the leader can serve the read instead.
 const FOLLOWER_READ_WAIT: Duration = Duration::from_secs(1);
-/// After a failure, a follower rejects reads at once for this time: it may have to catch up, its connection to the leader may be broken, or
-/// the leader may run an earlier version.
+/// After a failure, a follower rejects reads at once for this time: it may have to catch up, or its connection to the leader may be broken.
 const FOLLOWER_PAUSE: Duration = Duration::from_secs(1);
 
 /// Reads of the leader.
@@ -137,8 +135,6 @@ pub struct FollowerReads {
 struct FollowerState {
     /// The reads whose message was not sent yet.
     waiting: Option<Batch>,
-    /// The last term whose leader announced that it supports these reads.
-    supported_in: Option<u64>,
     /// No reads before this time.
     paused_until: Option<Instant>,
 }
@@ -198,16 +194,8 @@ impl FollowerReads {
             let info = now.membership_config.membership().get_node(&leader).ok_or(StaleReadError)?;
             (now.current_term, leader, info.member.clone())
         };
-        let call = async |kind, message| self.transport.call(NodeId(leader), &member, kind, message).await.map_err(|_| StaleReadError);
-        if self.state().supported_in != Some(term) {
-            // Earlier versions return an error.
-            let features = call(RaftRpc::Ping, Bytes::from_static(FEATURES_REQUEST)).await?;
-            if !decode::<Vec<String>>(&features).is_ok_and(|names| Feature::FollowerReads.is_among(&names)) {
-                return Err(StaleReadError);
-            }
-            self.state().supported_in = Some(term);
-        }
         metrics::read_index_requested();
-        decode(&call(RaftRpc::ReadIndex, encode(&term)).await?).map_err(|_| StaleReadError)
+        let response = self.transport.call(NodeId(leader), &member, RaftRpc::ReadIndex, encode(&term)).await;
+        decode(&response.map_err(|_| StaleReadError)?).map_err(|_| StaleReadError)
     }
 }

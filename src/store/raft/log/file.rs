@@ -17,6 +17,7 @@ use super::disk::{DiskFile, LogFileSystem, OpenMode, SyncMode};
 use super::entry::{get_entry, put_log_id_opt, put_vote};
 use super::sync::LogSync;
 use crate::types::{Entry, LogId, Vote};
+use coffer_types::release::Release;
 
 /// Size at which a segment is closed: small enough that log compaction frees space in small steps.
 pub const SEGMENT_BYTES: u64 = if cfg!(feature = "sim") { 64 * 1024 } else { 64 * 1024 * 1024 };
@@ -28,8 +29,8 @@ const RECORD_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub const FORMAT: u8 = 2;
 /// Number of the segment of `log::downgrade_guard`. Segments with entries begin at 1.
 pub const GUARD_SEGMENT: u64 = 0;
-/// Formats in the head of the guard that this build accepts. A release adds one if it stores data that earlier ones would damage.
-pub const GUARD_FORMATS: RangeInclusive<u8> = 3..=4;
+/// Formats in the head of the guard that this build accepts.
+pub const GUARD_FORMATS: RangeInclusive<u8> = Release::Unsupported.guard_format()..=Release::Current.guard_format();
 
 /// Kinds of records.
 pub mod kind {
@@ -133,7 +134,7 @@ pub fn unsupported_format(disk: &dyn LogFileSystem, folder: &Path) -> io::Result
 }
 
 /// Returns `None` for a missing or damaged segment.
-fn read_format(disk: &dyn LogFileSystem, segment: &Path) -> io::Result<Option<u8>> {
+pub fn read_format(disk: &dyn LogFileSystem, segment: &Path) -> io::Result<Option<u8>> {
     let file = match disk.open(segment, OpenMode::Read) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         opened => opened?,

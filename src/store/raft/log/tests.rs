@@ -12,7 +12,7 @@ use parking_lot::Condvar;
 use super::super::CommitError;
 use super::super::types::{Payload, log_id as id};
 use super::disk::{DiskFile, SystemDisk};
-use super::downgrade_guard::{EarliestRelease, set_downgrade_guard};
+use super::downgrade_guard::raise_downgrade_guard;
 use super::file::{FRAME_HEAD, GUARD_FORMATS, GUARD_SEGMENT, kind, put_frame, unsupported_format};
 use super::hooked_disk::{DiskCall, hooked_disk};
 use super::*;
@@ -446,7 +446,7 @@ async fn a_read_of_a_segment_does_not_block_the_runtime() {
 }
 
 #[tokio::test]
-async fn a_log_opens_with_its_own_downgrade_guard_but_not_with_that_of_a_later_release() {
+async fn a_log_opens_with_its_own_downgrade_guard_but_not_with_a_later_one() {
     let folder = tempfile::tempdir().unwrap();
     let files = folder.path().join(LOG);
     let guard = segment_path(&files, GUARD_SEGMENT);
@@ -454,10 +454,12 @@ async fn a_log_opens_with_its_own_downgrade_guard_but_not_with_that_of_a_later_r
     append(&mut store, [entry(1, 0)]).await;
     store.control().stop().await;
 
-    for release in [EarliestRelease::V0_2, EarliestRelease::V0_3] {
-        set_downgrade_guard(&SystemDisk, folder.path(), Some(release)).unwrap();
+    for format in GUARD_FORMATS {
+        raise_downgrade_guard(&SystemDisk, folder.path(), format).unwrap();
         assert_eq!(unsupported_format(&SystemDisk, &files).unwrap(), None);
     }
+    raise_downgrade_guard(&SystemDisk, folder.path(), *GUARD_FORMATS.start()).unwrap();
+    assert_eq!(super::file::read_format(&SystemDisk, &guard).unwrap(), Some(*GUARD_FORMATS.end()), "the guard is never lowered");
     let head = std::fs::read(&guard).unwrap();
     // A crash may tear the guard.
     for len in [head.len(), FRAME_HEAD, 0] {

@@ -1,6 +1,6 @@
 //! Joint consensus: finishes changes of voters that stalled between their two entries.
 //!
-//! A change of several voters, or any change by a release up to 0.2.0, takes two entries. Only the leader that proposed the first one
+//! A change of several voters takes two entries. Only the leader that proposed the first one
 //! proposes the second. If leadership moves in between, every commit needs majorities of both sets of voters: one node less may fail, and a
 //! new node never votes. The next leader finishes the change.
 

@@ -72,8 +72,8 @@ const WEIGHT: f64 = 1.0 / 8.0;
 
 impl PeerHeartbeats {
     /// Records whether the peer is sealed.
-    pub fn record_sealed(&self, is_sealed: Option<bool>) {
-        self.sealed.store(is_sealed.map_or(0, |is_sealed| 1 + u8::from(is_sealed)), Ordering::Relaxed);
+    pub fn record_sealed(&self, is_sealed: bool) {
+        self.sealed.store(1 + u8::from(is_sealed), Ordering::Relaxed);
     }
 
     /// Returns whether the peer is sealed, as it reported last.

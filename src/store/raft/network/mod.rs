@@ -32,6 +32,7 @@ use super::Member;
 use super::apply::snapshot::SnapshotFiles;
 use super::leader::lease::LeaderLease;
 use super::metrics;
+use super::release::ReleaseGate;
 use super::types::{LogId, MemberInfo, Snapshot, Types, Vote};
 use addresses::Addresses;
 use coalescing::{AcknowledgedIndex, AppendCoalescer};
@@ -65,6 +66,7 @@ pub struct Network {
     /// Current addresses of the peers.
     pub addresses: Addresses,
     pub coalescer: AppendCoalescer,
+    pub release_gate: Arc<ReleaseGate>,
     /// The last entry that this node has applied.
     pub applied: watch::Receiver<Option<LogId>>,
 }
@@ -148,6 +150,7 @@ impl PeerNetwork {
     }
 
     fn failed(&self, action: RPCTypes, ttl: Duration, error: &TransportError) -> RPCError<Types> {
+        self.network.release_gate.record_failure(NodeId(self.target));
         match error {
             TransportError::Unreachable(_) => RPCError::Unreachable(Unreachable::new(error)),
             TransportError::Broken(_) => RPCError::Network(NetworkError::new(error)),
@@ -240,7 +243,10 @@ impl RaftNetworkV2<Types> for PeerNetwork {
             let messages = messages.take_until(until.clone().cancelled_owned());
             let until = until.drop_guard();
             let member = this.member();
-            let opened = this.network.transport.append(NodeId(this.target), &member, messages.boxed());
+            let opened = async {
+                this.network.release_gate.admit(NodeId(this.target), &member).await?;
+                this.network.transport.append(NodeId(this.target), &member, messages.boxed()).await
+            };
             let responses = match timeout(stall, opened).await {
                 Ok(opened) => opened.map_err(|error| this.failed(RPCTypes::AppendEntries, stall, &error))?,
                 Err(_) => return Err(RPCError::Timeout(this.timed_out(RPCTypes::AppendEntries, stall))),
@@ -317,7 +323,10 @@ impl RaftNetworkV2<Types> for PeerNetwork {
             SnapshotFiles::Staged(folder) => folder.clone(),
         };
         let member = self.member();
-        let sent = self.network.transport.snapshot(NodeId(self.target), &member, head, folder);
+        let sent = async {
+            self.network.release_gate.admit(NodeId(self.target), &member).await?;
+            self.network.transport.snapshot(NodeId(self.target), &member, head, folder).await
+        };
         let response = tokio::select! {
             closed = cancel => return Err(StreamingError::Closed(closed)),
             response = timeout(ttl, sent) => response,

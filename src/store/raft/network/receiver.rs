@@ -2,7 +2,8 @@
 //!
 //! While a snapshot is being installed, no entries are accepted, and while entries are unanswered, no snapshot is installed: openraft drops
 //! log ids as soon as it accepts a snapshot, though an apply that needs them may still be running. A second snapshot is rejected at once,
-//! so that they don't queue up. Empty appends pass, because they are the heartbeats. Not here: which senders are accepted (`fence`).
+//! so that they don't queue up. Empty appends pass, because they are the heartbeats. Not here: which senders are accepted (`fence`,
+//! `release`).
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -23,8 +24,8 @@ use super::addresses::Addresses;
 use super::contact::LeaderLastSeen;
 use super::transport::{RaftRpc, Receiver};
 use super::wire::{
-    AppendResponse, FEATURES_REQUEST, KNOWS_RESTORE, LeaderClaim, REMOVED, SnapshotHead, decode, decode_append, decode_vote_request,
-    encode, encode_append_response,
+    AppendResponse, LeaderClaim, RELEASE_REQUEST, REMOVED, SnapshotHead, decode, decode_append, decode_vote_request, encode,
+    encode_append_response,
 };
 use crate::apply::adapter::StateMachine;
 use crate::apply::snapshot::{SnapshotFiles, SnapshotStore};
@@ -36,8 +37,9 @@ use crate::membership::catch_up::CatchUp;
 use crate::metrics;
 use crate::recovery::fence::Fence;
 use crate::recovery::unrecovered_writes::{self, RecoveryPoint, RecoveryPointRequest};
+use crate::release::ReleaseGate;
 use crate::types::{Snapshot, Types};
-use coffer_types::Feature;
+use coffer_types::{NodeId, release};
 
 /// Handles messages of the other nodes.
 pub struct GatedReceiver {
@@ -45,6 +47,7 @@ pub struct GatedReceiver {
     pub log: LogControl,
     pub addresses: Addresses,
     pub fence: Arc<Fence>,
+    pub release_gate: Arc<ReleaseGate>,
     pub catch_up: Arc<CatchUp>,
     pub snapshot_store: Arc<SnapshotStore>,
     /// Locked for reading by each append with entries until its response, for writing by an installation.
@@ -101,10 +104,17 @@ impl GatedReceiver {
         Ok(())
     }
 
+    /// A candidate that this node doesn't know yet is a voter in a later membership, so a leader has admitted it.
+    async fn check_release(&self, candidate: u64) -> Result<(), String> {
+        let stored = || Some(self.raft.metrics().borrow_watched().membership_config.membership().get_node(&candidate)?.member.clone());
+        let Some(member) = self.addresses.of(candidate).or_else(stored) else { return Ok(()) };
+        self.release_gate.admit(NodeId(candidate), &member).await.map_err(|error| error.to_string())
+    }
+
     async fn answer(&self, call: RaftRpc, message: Bytes) -> Result<Bytes, String> {
         match call {
-            RaftRpc::Vote => {
-                let request = decode_vote_request(&message, self.log.vote())?;
+            RaftRpc::Vote | RaftRpc::PreVote => {
+                let (request, is_current_release) = decode_vote_request(&message)?;
                 if self.was_removed(&request) {
                     return Ok(Bytes::from_static(REMOVED));
                 }
@@ -112,18 +122,11 @@ impl GatedReceiver {
                     return refusal;
                 }
                 self.may_vote(&request)?;
-                Ok(encode(&self.raft.vote(request).await.map_err(|error| error.to_string())?))
-            }
-            RaftRpc::PreVote => {
-                let request = decode_vote_request(&message, self.log.vote())?;
-                if self.was_removed(&request) {
-                    return Ok(Bytes::from_static(REMOVED));
+                if !is_current_release {
+                    self.check_release(request.vote.leader_id.voted_for).await?;
                 }
-                if let Some(refusal) = self.fence.refusal(&request.vote) {
-                    return refusal;
-                }
-                self.may_vote(&request)?;
-                Ok(encode(&self.raft.pre_vote(request).await.map_err(|error| error.to_string())?))
+                let response = if call == RaftRpc::Vote { self.raft.vote(request).await } else { self.raft.pre_vote(request).await };
+                Ok(encode(&response.map_err(|error| error.to_string())?))
             }
             RaftRpc::TransferLeader => {
                 let request: TransferLeaderRequest<Types> = decode(&message)?;
@@ -134,8 +137,8 @@ impl GatedReceiver {
                 Ok(encode(&answer.map_err(|error| error.to_string())?))
             }
             RaftRpc::Reach => self.latency_monitor.measure_majority_latency().await,
-            RaftRpc::Ping if message == FEATURES_REQUEST => Ok(encode(&Feature::NAMES)),
-            RaftRpc::Ping if message.is_empty() => Ok(Bytes::from_static(KNOWS_RESTORE)),
+            RaftRpc::Ping if message == RELEASE_REQUEST => Ok(encode(&release::NAMES)),
+            RaftRpc::Ping if message.is_empty() => Ok(Bytes::new()),
             RaftRpc::Ping => {
                 let request: RecoveryPointRequest = decode(&message)?;
                 let members = self.raft.metrics().borrow_watched().committed_membership_config.clone();
@@ -214,7 +217,7 @@ impl Receiver for GatedReceiver {
             if let Some(taken) = taken {
                 served.answered(taken.at.elapsed(), taken.guard.is_some());
             }
-            let response = response_item.map(|result| encode_append_response(&AppendResponse { result, is_sealed: Some(is_sealed) }));
+            let response = response_item.map(|result| encode_append_response(&AppendResponse { result, is_sealed }));
             response.map_err(|error| error.to_string())
         });
         let refusal = stream::once(async move { refusal.get().cloned() }).filter_map(std::future::ready);

@@ -9,6 +9,7 @@ use crate::log::entry::{
     DecodeError, entry_len, get_entry, get_log_id, get_log_id_opt, get_vote, put_entry, put_log_id, put_log_id_opt, put_vote,
 };
 use crate::types::{LogId, SnapshotMeta, Types, Vote};
+use coffer_types::release::{self, Release};
 
 const VERSION: u8 = 2;
 
@@ -28,45 +29,43 @@ pub struct LeaderClaim {
     pub leader: u64,
 }
 
-/// Response to a ping from a node that can apply restored snapshots. The response of earlier versions is empty.
-pub const KNOWS_RESTORE: &[u8] = b"restore";
-
-/// A ping with this body requests the features that a node supports. Earlier versions return an error.
-pub const FEATURES_REQUEST: &[u8] = b"features";
+/// A ping with this body requests the names of a node's release.
+pub const RELEASE_REQUEST: &[u8] = b"features";
 
 /// Response to a candidate that was removed from the group by an entry that its log lacks, instead of a vote.
 pub const REMOVED: &[u8] = b"removed";
+
+/// Beginning of the error for a message that a node can't decode.
+pub const MALFORMED: &str = "malformed raft message";
 
 pub fn encode<T: Serialize>(message: &T) -> Bytes {
     serde_json::to_vec(message).expect("raft messages consist of maps of numbers and strings").into()
 }
 
 pub fn decode<T: DeserializeOwned>(bytes: &Bytes) -> Result<T, String> {
-    serde_json::from_slice(bytes).map_err(|error| format!("malformed raft message: {error}"))
+    serde_json::from_slice(bytes).map_err(|error| format!("{MALFORMED}: {error}"))
 }
 
-/// A vote request in the form of all releases. Those up to 0.2.0 mark a leadership transfer without naming the leader.
+/// A vote request. A candidate that names its release saves the voter the request for it.
 #[derive(Serialize, Deserialize)]
 struct WireVoteRequest {
     vote: Vote,
     last_log_id: Option<LogId>,
-    #[serde(default)]
-    leadership_transfer: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     leadership_transfer_from: Option<Vote>,
+    #[serde(default)]
+    release: Vec<String>,
 }
 
 pub fn encode_vote_request(request: &VoteRequest<Types>) -> Bytes {
     let VoteRequest { vote, last_log_id, leadership_transfer_from } = *request;
-    encode(&WireVoteRequest { vote, last_log_id, leadership_transfer: leadership_transfer_from.is_some(), leadership_transfer_from })
+    encode(&WireVoteRequest { vote, last_log_id, leadership_transfer_from, release: vec![release::OWN_NAME.to_owned()] })
 }
 
-/// `own_vote` stands for the leader of an unnamed transfer, if it is of the term before the request's.
-pub fn decode_vote_request(bytes: &Bytes, own_vote: Option<Vote>) -> Result<VoteRequest<Types>, String> {
-    let WireVoteRequest { vote, last_log_id, leadership_transfer, leadership_transfer_from } = decode(bytes)?;
-    let precedes = |own: &Vote| own.leader_id.term.checked_add(1) == Some(vote.leader_id.term);
-    let unnamed_leader = own_vote.filter(|own| leadership_transfer && precedes(own));
-    Ok(VoteRequest { vote, last_log_id, leadership_transfer_from: leadership_transfer_from.or(unnamed_leader) })
+/// Also returns whether the candidate has named the current release.
+pub fn decode_vote_request(bytes: &Bytes) -> Result<(VoteRequest<Types>, bool), String> {
+    let WireVoteRequest { vote, last_log_id, leadership_transfer_from, release } = decode(bytes)?;
+    Ok((VoteRequest { vote, last_log_id, leadership_transfer_from }, Release::of(&release) == Release::Current))
 }
 
 pub fn encode_append(request: &AppendEntriesRequest<Types>) -> Bytes {
@@ -102,8 +101,8 @@ pub fn decode_append(mut from: Bytes) -> Result<AppendEntriesRequest<Types>, Dec
 pub struct AppendResponse {
     /// Whether the entries match the follower's log.
     pub result: AppendResult<Types>,
-    /// Whether the follower is sealed. `None` from versions that don't report it.
-    pub is_sealed: Option<bool>,
+    /// Whether the follower is sealed.
+    pub is_sealed: bool,
 }
 
 pub fn encode_append_response(response: &AppendResponse) -> Bytes {
@@ -122,8 +121,7 @@ pub fn encode_append_response(response: &AppendResponse) -> Bytes {
             put_vote(&mut out, vote);
         }
     }
-    // Last, because earlier versions ignore what follows the result.
-    out.extend(response.is_sealed.map(u8::from));
+    out.put_u8(response.is_sealed.into());
     out.into()
 }
 
@@ -134,7 +132,7 @@ pub fn decode_append_response(mut from: Bytes) -> Result<AppendResponse, DecodeE
         2 => Err(AppendError::HigherVote(get_vote(&mut from)?)),
         _ => return Err(DecodeError::Unknown("append result")),
     };
-    Ok(AppendResponse { result, is_sealed: from.first().map(|sealed| *sealed != 0) })
+    Ok(AppendResponse { result, is_sealed: from.try_get_u8()? != 0 })
 }
 
 #[cfg(test)]
@@ -148,7 +146,7 @@ mod tests {
         log_id(3, index)
     }
 
-    /// JSON as written by 0.2.0, with openraft 0.10.0-alpha.37.
+    /// JSON that nodes store and exchange. A new version of openraft must not change it.
     fn released(name: &str) -> Bytes {
         encode(&serde_json::from_str::<serde_json::Value>(include_str!("released_formats.json")).unwrap()[name])
     }
@@ -159,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn json_of_openraft_is_that_of_earlier_releases() {
+    fn json_of_openraft_is_unchanged() {
         use openraft::raft::{SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteResponse};
         check_unchanged::<LogId>("log_id");
         check_unchanged::<openraft::Membership<u64, MemberInfo>>("membership");
@@ -171,17 +169,11 @@ mod tests {
     }
 
     #[test]
-    fn leadership_transfers_work_in_both_directions_with_earlier_releases() {
-        let leader = Vote::new_committed(3, 1);
-        let transfer = decode_vote_request(&released("transfer_vote_request"), Some(leader)).unwrap();
-        assert_eq!(transfer.leadership_transfer_from, Some(leader));
-        assert_eq!(decode::<serde_json::Value>(&encode_vote_request(&transfer)).unwrap()["leadership_transfer"], true);
-
-        let delayed = decode_vote_request(&released("transfer_vote_request"), Some(Vote::new_committed(4, 3))).unwrap();
-        assert_eq!(delayed.leadership_transfer_from, None);
-
-        let election = decode_vote_request(&released("vote_request"), Some(leader)).unwrap();
-        assert_eq!(encode_vote_request(&election), released("vote_request"));
+    fn a_vote_request_needs_no_name_of_a_release() {
+        let (request, is_current) = decode_vote_request(&released("vote_request")).unwrap();
+        assert!(!is_current);
+        let transfer = VoteRequest { leadership_transfer_from: Some(Vote::new_committed(3, 1)), ..request };
+        assert_eq!(decode_vote_request(&encode_vote_request(&transfer)).unwrap(), (transfer, true));
     }
 
     #[test]
@@ -204,7 +196,7 @@ mod tests {
     fn append_responses_round_trip() {
         let higher = AppendError::HigherVote(Vote::new(9, 1));
         for result in [Ok(None), Ok(Some(id(8))), Err(AppendError::Conflict { log_id: id(2), hint: None }), Err(higher)] {
-            for is_sealed in [None, Some(false), Some(true)] {
+            for is_sealed in [false, true] {
                 let response = AppendResponse { result: result.clone(), is_sealed };
                 assert_eq!(decode_append_response(encode_append_response(&response)).unwrap(), response);
             }

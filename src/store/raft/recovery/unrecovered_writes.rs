@@ -157,7 +157,6 @@ impl UnrecoveredWrites {
         let mut is_plain_removal = false;
         for peer in now.peers.iter().filter(|peer| peer.id != now.id) {
             let call = self.transport.call(peer.id, &peer.member, RaftRpc::Ping, encode(&request));
-            // Earlier versions respond as to any other ping.
             let response = timeout(RESPONSE_TIMEOUT, call).await.ok().and_then(Result::ok);
             let Some(response) = response.and_then(|bytes| decode::<RecoveryPointResponse>(&bytes).ok()) else { continue };
             if response.last.is_some() {

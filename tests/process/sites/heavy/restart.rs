@@ -5,7 +5,6 @@ use serde_json::json;
 use crate::support::load::{Load, check_all};
 use crate::support::operations::{list_nodes, protect, restart_all, run_with_keys, start_sites, url_of, wait_for_findings};
 use crate::support::switchover::replication;
-use crate::support::sync_replication::put_eventually;
 use coffer_testkit::cluster::performance::status;
 
 #[test]
@@ -34,8 +33,7 @@ fn all_nodes_restart_in_order_and_an_interrupted_run_continues() {
     check_all(sites[0].active(), &root, &load.stop().written);
     assert_eq!(status(sites[0].active())["generation"], 1);
 
-    // A damaged primary can be left, once a later feature keeps earlier releases out.
-    put_eventually(sites[0].active(), &root, "sys/config/history", &json!({"retention": "1h"}));
+    // A damaged primary can be left.
     let standby = (sites[0].active_index() + 1) % 3;
     sites[0].nodes[standby].kill();
     let (code, output) = run_with_keys(sites[0].active(), &root, &["operator", "restart", "-all", "-dry-run"], &keys);

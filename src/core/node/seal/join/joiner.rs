@@ -13,8 +13,8 @@ use super::{CHALLENGE_CONTEXT, ClusterSeal, IDENTITY_CONTEXT, JoinTarget};
 use crate::node::seal::{Seal, SealConfig, SealError, UnsealKey, WRONG_SHARES};
 use coffer_crypto::aead::AeadKey;
 use coffer_crypto::cert::PeerCredentials;
-use coffer_types::Feature;
 use coffer_types::limits::{JOIN_RETRY, JOIN_STATE_TIMEOUT};
+use coffer_types::release;
 
 /// How long the request with the last share waits for the cluster's state. Afterwards the join continues in the background.
 const ANSWER_AFTER: Duration = Duration::from_secs(8);
@@ -267,7 +267,7 @@ impl Seal {
             "cluster_addr": me.cluster_addr,
             "api_addr": me.api_addr,
             "non_voter": join.non_voter,
-            "features": Feature::NAMES,
+            "features": release::NAMES,
         });
         let answer: Value = self.join_client().post(target, "sys/storage/raft/bootstrap/answer", body).await?;
         let malformed = || "the leader's response is malformed".to_owned();

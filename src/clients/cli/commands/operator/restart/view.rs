@@ -37,7 +37,9 @@ impl View {
         let report = report.filter(|report| !lacks_nodes(report));
         let is_reported = report.is_some();
         let report = report.unwrap_or_else(|| Report::of(set_of(nodes, &statuses, |_| "an unknown site".to_owned())));
-        let mut view = Self { problems: report.problems().cloned().collect(), set: report.set, is_reported };
+        // The last restart of an upgrade causes this finding.
+        let problems = report.problems().filter(|finding| finding.name != coffer_health::Kind::UpgradeUnfinished.name());
+        let mut view = Self { problems: problems.cloned().collect(), set: report.set, is_reported };
         view.use_confirmed_urls(nodes, &statuses)?;
         Ok(view)
     }

@@ -10,14 +10,14 @@ use crate::support::operations::{list_nodes, protect, restart_all, start_sites, 
 use crate::support::pair::{Pair, start_pair_with};
 use crate::support::switchover::replication;
 use crate::support::sync_replication::{CONFIG, put_eventually};
-use crate::support::upgrade::program_of;
+use crate::support::upgrade::released;
 use coffer_testkit::cluster::performance::status;
 use coffer_testkit::cluster::{Cluster, Node};
 use coffer_testkit::wait_until;
 
 #[test]
 fn two_sites_and_a_witness_are_upgraded_without_a_failover() {
-    let released = coffer_testkit::require("released-failover", program_of("COFFER_RELEASED_FAILOVER", "73e40c8"));
+    let released = released();
     let use_release = |node: &mut Node| node.program.clone_from(&released);
     let folder = tempfile::tempdir().unwrap();
     let (mut witness, join_token) = start_witness(folder.path(), use_release);
@@ -59,7 +59,7 @@ fn two_sites_and_a_witness_are_upgraded_without_a_failover() {
 
 #[test]
 fn one_command_upgrades_nine_nodes_without_a_failover() {
-    let released = coffer_testkit::require("released-failover", program_of("COFFER_RELEASED_FAILOVER", "73e40c8"));
+    let released = released();
     let folder = tempfile::tempdir().unwrap();
     let mut sites = start_sites(folder.path(), [3, 3, 3], |node| node.program.clone_from(&released));
     protect(&sites, "10s");
@@ -69,6 +69,9 @@ fn one_command_upgrades_nine_nodes_without_a_failover() {
     assert!(code == 0 && restarted.len() == 9, "{output}");
     load.wait_for_writes();
     check_all(sites[0].active(), &sites[0].root, &load.stop().written);
+    wait_for_findings(sites[0].active(), &sites[0].root, &["upgrade_unfinished"]);
+    let (code, output) = sites[0].active().coffer(&["operator", "finish-upgrade"], &[("VAULT_TOKEN", &sites[0].root)]);
+    assert_eq!(code, 0, "{output}");
     let report = wait_for_findings(sites[0].active(), &sites[0].root, &[]);
     assert!(!report.to_string().contains("mixed_releases"), "{report}");
     assert_eq!(status(sites[0].active())["generation"], 1);

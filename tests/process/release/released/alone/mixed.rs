@@ -2,10 +2,10 @@
 
 use serde_json::json;
 
-use crate::support::failing_primary::start_sites;
+use crate::support::operations::{protect, start_sites};
 use crate::support::portable::{add_app_role, enable, log_in, lookup, new_secret_id, token_in, wait_until_invalid};
 use crate::support::sync_replication::put_eventually;
-use crate::support::upgrade::program_of;
+use crate::support::upgrade::{released, upgrade_node};
 
 #[test]
 fn secondaries_may_be_of_the_last_release() {
@@ -18,16 +18,16 @@ fn the_primary_may_be_of_the_last_release() {
 }
 
 fn check_requests(earlier_sites: &[usize]) {
-    let released = coffer_testkit::require("released-failover", program_of("COFFER_RELEASED_FAILOVER", "73e40c8"));
+    let released = released();
     let folder = tempfile::tempdir().unwrap();
-    let mut sites = start_sites(folder.path());
+    let sites = start_sites(folder.path(), [1; 3], |node| node.program.clone_from(&released));
+    protect(&sites, "10s");
+    let Ok(mut sites) = <[_; 3]>::try_from(sites) else { panic!("there are three sites") };
     enable(&sites);
     add_app_role(&sites[0]);
     let keys = sites[0].keys.clone();
-    for &site in earlier_sites {
-        sites[site].nodes[0].terminate();
-        sites[site].nodes[0].program.clone_from(&released);
-        sites[site].restart(0, &keys);
+    for site in (0..3).filter(|site| !earlier_sites.contains(site)) {
+        upgrade_node(&mut sites[site], 0, &keys);
     }
     let [primary, secondary, other] = &sites;
     put_eventually(secondary.active(), &log_in(secondary.active()), "shared/mixed", &json!({"v": "1"}));
