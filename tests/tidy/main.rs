@@ -335,10 +335,10 @@ fn crates(edges: &str, packages: &[&str]) -> HashSet<String> {
 /// Each additional crate makes every first build longer (`make cold-build`), so raise the limit only with a reason. Templates of the web
 /// page need three crates, LDAP six, MySQL five, MongoDB's driver 40, YAML two, WebSockets two, backups of Vault one. The mount table needs three, so
 /// that copies share contents. PGP needs 85, for keys of all algorithms and ages, and security modules need three. Kerberos needs ten.
-/// Versions and socket folders of plugins need three, and time zones one. The features that `jepsen` enables need six.
+/// Versions and socket folders of plugins need three, and time zones one. The features that `jepsen` enables need six, and back-off one.
 #[test]
 fn few_crates_are_compiled() {
-    const CRATES_MAX: usize = 532;
+    const CRATES_MAX: usize = 533;
     let count = crates("normal,build", &["--package", "coffer"]).len();
     assert!((200..=CRATES_MAX).contains(&count), "{count} crates, at most {CRATES_MAX}");
 }
