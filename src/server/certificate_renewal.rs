@@ -9,9 +9,9 @@ use std::time::Duration;
 use anyhow::Context as _;
 use tokio_util::sync::CancellationToken;
 
-use super::data_folder::write_whole;
 use coffer_authority::{NODE_CERT_FILE, NodeCertificate};
 use coffer_core::{Core, NodeState};
+use coffer_files::Access;
 use coffer_http::TlsIdentity;
 use coffer_pool::run_blocking;
 
@@ -57,7 +57,7 @@ async fn renew(core: &Core, file: &Path, listeners: &[Arc<TlsIdentity>]) -> anyh
     let chain = authority.issue(&current.host, &current.public_key, now)?;
     let (file, listeners) = (file.to_owned(), listeners.to_vec());
     let install = move || -> anyhow::Result<()> {
-        write_whole(&file, chain.as_bytes())?;
+        coffer_files::replace(&file, chain.as_bytes(), Access::PRIVATE)?;
         Ok(listeners.iter().try_for_each(|tls| tls.reload())?)
     };
     run_blocking(install).await??;

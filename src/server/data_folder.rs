@@ -3,9 +3,11 @@
 //! Not here: the contents of subfolders (`storage`, `raft`, `core::node::identity`).
 
 use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
-use std::io::{self, Write};
+use std::io;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+
+use coffer_files::Access;
 
 /// File with the name of this node.
 const NODE_ID: &str = "node-id";
@@ -113,23 +115,14 @@ impl DataFolder {
             }
             (None, configured) => {
                 let name = configured.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned);
-                write_whole(&path, name.as_bytes()).map_err(|source| FolderError::Io { action: "write", path, source })?;
+                coffer_files::replace(&path, name.as_bytes(), Access::PRIVATE).map_err(|source| FolderError::Io {
+                    action: "write",
+                    path,
+                    source,
+                })?;
                 Ok(name)
             }
         }
-    }
-}
-
-/// Replaces a small file atomically.
-pub fn write_whole(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let beside = path.with_extension("new");
-    let mut file = OpenOptions::new().create(true).write(true).truncate(true).mode(0o600).open(&beside)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    std::fs::rename(&beside, path)?;
-    match path.parent() {
-        Some(folder) => File::open(folder)?.sync_all(),
-        None => Ok(()),
     }
 }
 

@@ -1,7 +1,5 @@
 //! Dev mode: a cluster of one node with temporary data, initialized and unsealed, which prints its keys.
 
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -13,6 +11,7 @@ use super::dev_tls::DevTls;
 use super::temp_folder::TempFolder;
 use coffer_core::node::seal::{InitRequest, UnsealRequest, UnsealerSet};
 use coffer_core::{Core, NodeState};
+use coffer_files::Access;
 use coffer_http::ClientCerts;
 use coffer_types::Secret;
 
@@ -130,12 +129,7 @@ pub async fn register_plugins(core: &Core, directory: &Path) {
 /// # Errors
 /// If it cannot be written.
 pub fn store_token(home: &Path, token: &str) -> std::io::Result<()> {
-    let path = home.join(".vault-token");
-    let beside = home.join(format!(".vault-token.{}", std::process::id()));
-    let mut file = std::fs::OpenOptions::new().create(true).write(true).truncate(true).mode(0o600).open(&beside)?;
-    file.write_all(token.as_bytes())?;
-    file.sync_all()?;
-    std::fs::rename(beside, path)
+    coffer_files::replace(&home.join(".vault-token"), token.as_bytes(), Access::PRIVATE)
 }
 
 #[cfg(test)]

@@ -10,13 +10,14 @@ use anyhow::{Context, bail, ensure};
 use tokio::net::TcpListener;
 
 use super::args::Args;
-use super::data_folder::{DataFolder, write_whole};
+use super::data_folder::DataFolder;
 use super::signals::Signals;
 use super::{console, systemd};
 use coffer_cluster::{GrpcDialer, SiteTransport, start_witness};
 use coffer_config_file::{Log, Shape, StanzaReader, load, unknown};
 use coffer_crypto::entropy::OsEntropy;
 use coffer_failover::{Witness, WitnessRecord};
+use coffer_files::Access;
 use coffer_telemetry::Logs;
 use coffer_types::{Clock, SystemClock, host_and_port};
 
@@ -85,7 +86,7 @@ async fn run(config: WitnessConfig) -> anyhow::Result<()> {
     let (file, token_file) = (folder.path().join(RECORD_FILE), folder.path().join(TOKEN_FILE));
     let record =
         open(&file).with_context(|| format!("cannot open {}. If it is damaged, clear the folder and pair again", file.display()))?;
-    write_whole(&token_file, record.join_token(&addr)?.as_bytes()).context("cannot write the join token")?;
+    coffer_files::replace(&token_file, record.join_token(&addr)?.as_bytes(), Access::PRIVATE).context("cannot write the join token")?;
     let identity = record.server.clone();
     let transport = Arc::new(SiteTransport::new(Arc::new(GrpcDialer::default())));
     let witness = Arc::new(Witness::new(record, Box::new(move |record| save(&file, record)), transport));
@@ -113,5 +114,5 @@ fn open(file: &Path) -> anyhow::Result<WitnessRecord> {
 }
 
 fn save(file: &Path, record: &WitnessRecord) -> std::io::Result<()> {
-    write_whole(file, &serde_json::to_vec(record)?)
+    coffer_files::replace(file, &serde_json::to_vec(record)?, Access::PRIVATE)
 }

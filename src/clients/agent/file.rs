@@ -1,11 +1,13 @@
 //! Replaces files atomically: readers see the old or the new content, and the new file never has wider permissions.
 
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, chown};
+use std::os::unix::fs::{MetadataExt, chown, fchown};
 use std::path::Path;
 
 use nix::unistd::{Group, User};
+
+use coffer_files::Access;
 
 /// Owner of a file, by names or numbers. Unset: stays as it is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,31 +47,18 @@ fn number(what: &str, name: Option<&str>, find: impl Fn(&str) -> io::Result<Opti
 /// Replaces the content of a file. Without a mode, the file keeps its own, or gets `0644`.
 ///
 /// # Errors
-/// If that fails. The old file is then unchanged.
+/// If the owner does not exist, or the file cannot be written.
 pub fn replace(path: &Path, content: &[u8], mode: Option<u32>, owner: &Owner) -> io::Result<()> {
-    let name = path.file_name().ok_or_else(|| io::Error::other("invalid file name"))?;
-    let fresh = path.with_file_name(format!(".{}.new", name.to_string_lossy()));
     let old = fs::metadata(path).ok();
-    let write = || {
-        // An existing temporary file would keep its mode.
-        let _ = fs::remove_file(&fresh);
-        let mut out = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&fresh)?;
-        out.write_all(content)?;
+    let mode = mode.or_else(|| old.as_ref().map(|old| old.mode() & 0o777)).unwrap_or(0o644);
+    let (user, group) = owner.ids()?;
+    coffer_files::replace_with(path, Access { mode: Some(mode), user, group }, |file| {
         if let Some(old) = &old {
             // Ignore a failure: only root may change owners.
-            let _ = chown(&fresh, Some(old.uid()), Some(old.gid()));
+            let _ = fchown(&*file, Some(old.uid()), Some(old.gid()));
         }
-        owner.take(&fresh)?;
-        let mode = mode.or_else(|| old.as_ref().map(|old| old.permissions().mode() & 0o777)).unwrap_or(0o644);
-        out.set_permissions(fs::Permissions::from_mode(mode))?;
-        out.sync_all()?;
-        fs::rename(&fresh, path)
-    };
-    let written = write();
-    if written.is_err() {
-        let _ = fs::remove_file(&fresh);
-    }
-    written
+        file.write_all(content)
+    })
 }
 
 #[cfg(test)]

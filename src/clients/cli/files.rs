@@ -1,18 +1,16 @@
 //! Files that commands keep between runs. Each is replaced atomically, so an interrupted command leaves no partial one.
 
-use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, fchown};
-use std::path::{Path, PathBuf};
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
 
 use super::failure::Failure;
+use coffer_files::{Access, folder_of, sync_folder};
 use coffer_types::text;
 
 /// Ids of a user and a group.
 pub type Owner = (u32, u32);
-
-/// Ending of a file while it is written.
-pub const PARTIAL_SUFFIX: &str = ".partial";
 
 /// Reads a text file. Returns `None` if it is missing.
 pub fn read_if_present(file: &Path) -> Result<Option<String>, Failure> {
@@ -33,30 +31,15 @@ pub fn create_folder(folder: &Path, mode: u32) -> Result<(), Failure> {
 
 /// Replaces a file durably. Follows no link, because another user may own the folder.
 pub fn replace(file: &Path, text: &str, mode: u32, owner: Option<Owner>) -> Result<(), Failure> {
-    let mut partial = file.as_os_str().to_owned();
-    partial.push(PARTIAL_SUFFIX);
-    let partial = PathBuf::from(partial);
-    remove(&partial)?;
-    let write = || -> io::Result<()> {
-        let mut out = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&partial)?;
-        owner.map_or(Ok(()), |(user, group)| fchown(&out, Some(user), Some(group)))?;
-        out.set_permissions(Permissions::from_mode(mode))?;
-        out.write_all(text.as_bytes())?;
-        out.sync_all()?;
-        fs::rename(&partial, file)?;
-        sync_parent(file)
-    };
-    write().map_err(|error| Failure::local(format!("cannot write {}: {error}", file.display())))
+    let (user, group) = owner.unzip();
+    coffer_files::replace(file, text.as_bytes(), Access { mode: Some(mode), user, group })
+        .map_err(|error| Failure::local(format!("cannot write {}: {error}", file.display())))
 }
 
 /// Removes a file durably, if it exists.
 pub fn remove(file: &Path) -> Result<(), Failure> {
-    match fs::remove_file(file).and_then(|()| sync_parent(file)) {
+    match fs::remove_file(file).and_then(|()| sync_folder(folder_of(file))) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Failure::local(format!("cannot remove {}: {error}", file.display()))),
         _ => Ok(()),
     }
-}
-
-fn sync_parent(file: &Path) -> io::Result<()> {
-    std::path::absolute(file)?.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
 }

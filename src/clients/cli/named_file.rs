@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek};
 use std::os::fd::{AsFd, AsRawFd};
-use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
 
+use coffer_files::{Access, folder_of};
 use coffer_types::Secret;
 use coffer_vault_backup::unnamed_file;
 
@@ -90,29 +91,17 @@ impl InputFile {
 
 /// Writes to `path` with `fill`. A regular file gets mode 0600, and retains its former contents until the new ones are durable.
 pub fn write<T>(path: &Path, fill: impl FnOnce(&mut File) -> io::Result<T>) -> io::Result<T> {
-    let write_to = |mut file: File| -> io::Result<T> {
-        let result = fill(&mut file)?;
-        // Pipes and character devices reject an fsync.
-        let kind = file.metadata()?.file_type();
-        if kind.is_file() || kind.is_block_device() {
-            file.sync_all()?;
-        }
-        Ok(result)
-    };
-    let Some(target) = regular_file_at(path)? else { return write_to(OpenOptions::new().write(true).truncate(true).open(path)?) };
-    let part = target.with_added_extension("part");
-    // An existing file would keep its mode, and a link would be followed.
-    let _ = fs::remove_file(&part);
-    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&part)?;
-    let written = write_to(file).and_then(|result| {
-        fs::rename(&part, &target)?;
-        File::open(folder_of(&target))?.sync_all().map(|()| result)
-    });
-    if written.is_err() {
-        // The first error is the one to report.
-        let _ = fs::remove_file(&part);
+    if let Some(target) = regular_file_at(path)? {
+        return coffer_files::replace_with(&target, Access::PRIVATE, fill);
     }
-    written
+    let mut file = OpenOptions::new().write(true).truncate(true).open(path)?;
+    let result = fill(&mut file)?;
+    // Pipes and character devices reject an fsync.
+    let kind = file.metadata()?.file_type();
+    if kind.is_file() || kind.is_block_device() {
+        file.sync_all()?;
+    }
+    Ok(result)
 }
 
 /// Follows links to the regular file that `path` names or would create. `None` for a pipe, a device or a file descriptor.
@@ -137,10 +126,6 @@ pub fn regular_file_at(path: &Path) -> io::Result<Option<PathBuf>> {
         path = folder.join(fs::read_link(&path)?);
     }
     Err(io::Error::other("too many levels of symbolic links"))
-}
-
-fn folder_of(path: &Path) -> &Path {
-    path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 #[cfg(test)]

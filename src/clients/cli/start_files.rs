@@ -3,11 +3,13 @@
 //! A file is replaced atomically; links are followed. Not here: the completion (`complete`).
 
 use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
 use super::complete;
 use super::failure::Failure;
+use coffer_files::Access;
 
 /// Suffix of added lines, by which they are found again.
 const MARKER: &str = "# by -autocomplete-install";
@@ -100,12 +102,8 @@ fn replace(path: &Path, text: &str) -> io::Result<()> {
     if let Some(folder) = path.parent() {
         fs::create_dir_all(folder)?;
     }
-    let fresh = path.with_added_extension("new");
-    fs::write(&fresh, text)?;
-    if let Ok(metadata) = fs::metadata(&path) {
-        fs::set_permissions(&fresh, metadata.permissions())?;
-    }
-    fs::rename(fresh, path)
+    let mode = fs::metadata(&path).ok().map(|metadata| metadata.mode() & 0o7777);
+    coffer_files::replace(&path, text.as_bytes(), Access { mode, ..Access::default() })
 }
 
 #[cfg(test)]

@@ -5,12 +5,12 @@
 
 use std::fs;
 use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use super::config::environment;
 use super::failure::Failure;
+use coffer_files::Access;
 use coffer_types::{Secret, hcl, text};
 
 /// Returns the token of the environment, or else the stored token.
@@ -38,16 +38,8 @@ pub fn store(token: &Secret<String>) -> Result<(), Failure> {
         return run_helper(&program, "store", Some(token.expose())).map(|_| ());
     }
     let path = path()?;
-    let fresh = path.with_extension("tmp");
-    let write = || -> std::io::Result<()> {
-        // Remove the file first, because an existing file would keep its mode.
-        let _ = fs::remove_file(&fresh);
-        let mut out = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&fresh)?;
-        out.write_all(token.expose().as_bytes())?;
-        out.sync_all()?;
-        fs::rename(&fresh, &path)
-    };
-    write().map_err(|error| Failure::local(format!("cannot write {}: {error}", path.display())))
+    coffer_files::replace(&path, token.expose().as_bytes(), Access::PRIVATE)
+        .map_err(|error| Failure::local(format!("cannot write {}: {error}", path.display())))
 }
 
 fn stored() -> Result<String, Failure> {

@@ -1,7 +1,6 @@
 //! Certificate and key of this node in its cluster. Stored in the data folder, outside of the replicated state, because a sealed node takes
 //! part in Raft too.
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fmt, fs, io};
@@ -9,6 +8,7 @@ use std::{fmt, fs, io};
 use tokio::sync::watch;
 
 use coffer_crypto::cert::{ClusterCa, NODE_LIFE, PeerCredentials};
+use coffer_files::Access;
 use coffer_types::Ttl;
 
 const FILE: &str = "node-identity.json";
@@ -86,22 +86,11 @@ impl NodeIdentity {
     /// If the file cannot be written.
     pub fn store(&self, identity: PeerCredentials) -> io::Result<()> {
         if let Some(file) = &self.file {
-            replace(file, &serde_json::to_vec(&identity)?)?;
+            coffer_files::replace(file, &serde_json::to_vec(&identity)?, Access::PRIVATE)?;
         }
         self.current.send_replace(Some(Arc::new(identity)));
         Ok(())
     }
-}
-
-fn replace(file: &Path, bytes: &[u8]) -> io::Result<()> {
-    use std::os::unix::fs::OpenOptionsExt;
-    let beside = file.with_extension("json.new");
-    let mut new = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&beside)?;
-    new.write_all(bytes)?;
-    new.sync_all()?;
-    fs::rename(&beside, file)?;
-    let folder = file.parent().unwrap_or(Path::new("."));
-    fs::File::open(folder)?.sync_all()
 }
 
 #[cfg(test)]

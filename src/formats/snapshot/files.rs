@@ -2,13 +2,13 @@
 //!
 //! Not here: schedules and retention (`core::snapshots`).
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
-/// Suffix of an incomplete file.
-const PART: &str = ".part";
+use coffer_files::{Access, final_name, folder_of, sync_folder};
+
 const BUFFER_BYTES: usize = 256 * 1024;
 
 /// A snapshot file.
@@ -27,27 +27,16 @@ pub struct SnapshotFile {
 pub fn write_file(folder: &Path, name: &str, source: &mut dyn Read, bytes_max: u64) -> io::Result<u64> {
     if !folder.exists() {
         DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-        folder.parent().map_or(Ok(()), sync_folder)?;
+        sync_folder(folder_of(folder))?;
     }
-    let part = folder.join(format!("{name}{PART}"));
-    let written = write_part(&part, source, bytes_max).and_then(|bytes| {
-        fs::rename(&part, folder.join(name))?;
-        sync_folder(folder)?;
-        Ok(bytes)
-    });
-    if written.is_err() {
-        let _ = fs::remove_file(&part);
-    }
-    written
+    coffer_files::replace_with(&folder.join(name), Access::PRIVATE, |file| copy(source, file, bytes_max))
 }
 
-fn write_part(part: &Path, source: &mut dyn Read, bytes_max: u64) -> io::Result<u64> {
-    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(part)?;
+fn copy(source: &mut dyn Read, file: &mut File, bytes_max: u64) -> io::Result<u64> {
     let (mut bytes, mut buffer) = (0, vec![0; BUFFER_BYTES]);
     loop {
         let read = source.read(&mut buffer)?;
         if read == 0 {
-            file.sync_all()?;
             return Ok(bytes);
         }
         bytes += read as u64;
@@ -61,17 +50,14 @@ fn write_part(part: &Path, source: &mut dyn Read, bytes_max: u64) -> io::Result<
     }
 }
 
-/// Makes a new file name durable.
-fn sync_folder(folder: &Path) -> io::Result<()> {
-    File::open(if folder.as_os_str().is_empty() { Path::new(".") } else { folder })?.sync_all()
-}
-
 /// Removes incomplete files, which a killed process leaves behind, if `is_selected` accepts their final name.
 ///
 /// # Errors
 /// If a file cannot be removed.
 pub fn remove_partial_files(folder: &Path, is_selected: impl Fn(&str) -> bool) -> io::Result<()> {
-    for part in list_files(folder, |name| name.strip_suffix(PART).is_some_and(&is_selected))? {
+    // Stored by 0.3.0: `NAME.part`.
+    let is_partial = |name: &str| final_name(name).or_else(|| name.strip_suffix(".part")).is_some_and(&is_selected);
+    for part in list_files(folder, is_partial)? {
         fs::remove_file(folder.join(part.name))?;
     }
     Ok(())
@@ -129,9 +115,11 @@ mod tests {
         assert_eq!(fs::read(folder.join("one")).unwrap(), b"12345", "the previous file is unchanged");
         assert_eq!(list_files(&folder, |_| true).unwrap(), [SnapshotFile { name: "one".to_owned(), bytes: 5 }]);
         assert_eq!(list_files(&folder, |name| name != "one").unwrap(), []);
-        ["two.part", "three.part"].iter().for_each(|name| fs::write(folder.join(name), "1").unwrap());
+        ["two.part", "three.part", ".two.123456.part", ".three.123456.part"]
+            .iter()
+            .for_each(|name| fs::write(folder.join(name), "1").unwrap());
         remove_partial_files(&folder, |name| name == "two").unwrap();
         let names: Vec<String> = list_files(&folder, |_| true).unwrap().into_iter().map(|file| file.name).collect();
-        assert_eq!(names, ["one", "three.part"]);
+        assert_eq!(names, [".three.123456.part", "one", "three.part"]);
     }
 }

@@ -34,7 +34,7 @@ pub const POINTS: &[Failpoint] = &[
     failing("segment-begin.before",   "a new segment of the raft log has its header, not yet synced"),
     failing("segment-begin.after",    "a new segment of the raft log is durable"),
     failing("pointer-rename.before",  "the state folder is complete, the pointer file still names the previous one"),
-    failing("pointer-rename.after",   "the pointer file is renamed, the folder is not synced yet"),
+    failing("pointer-rename.after",   "the pointer file names the new state folder, the previous one still exists"),
     failing("page-flush.before",      "rows, page hashes and positions in memory are about to become durable"),
     point(  "page-flush.after",       "rows, page hashes and positions are durable"),
     point(  "wipe.begin",             "an entry that wipes this cluster is about to be written to the state"),

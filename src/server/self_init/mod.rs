@@ -18,10 +18,10 @@ use anyhow::{Context as _, bail, ensure};
 pub use founder::wait_until_founder;
 
 use super::config::Config;
-use super::data_folder::write_whole;
 use super::node::Node;
 use access::AccessCheck;
 use coffer_core::node::seal::SelfInitStatus;
+use coffer_files::Access;
 use evaluate::Evaluator;
 use requests::Runner;
 
@@ -102,7 +102,8 @@ async fn create_cluster(node: &Node, config: &Config) -> anyhow::Result<()> {
     let evaluator = Evaluator::with_inputs(&config.initialize).context(NOT_STARTED)?;
     let auto_seal = seal.prepare_self_init().await.context("auto-unseal does not work").context(NOT_STARTED)?;
     let marker = folder.join(MARKER);
-    write_whole(&marker, b"the process was stopped").with_context(|| format!("cannot write {}", marker.display()))?;
+    coffer_files::replace(&marker, b"the process was stopped", Access::PRIVATE)
+        .with_context(|| format!("cannot write {}", marker.display()))?;
     let steps = async {
         let root_token = seal.begin_self_init().await?;
         Runner { node, root_token, evaluator, access: AccessCheck::default() }.run(&config.initialize).await?;
@@ -111,7 +112,7 @@ async fn create_cluster(node: &Node, config: &Config) -> anyhow::Result<()> {
     if let Err(error) = steps.await {
         seal.seal();
         let reason = format!("{error:#}");
-        if let Err(error) = write_whole(&marker, reason.as_bytes()) {
+        if let Err(error) = coffer_files::replace(&marker, reason.as_bytes(), Access::PRIVATE) {
             tracing::warn!(%error, "failed to store the error of self-initialization");
         }
         bail!("self-initialization is incomplete: {reason}\nNo client was served. Correct the cause, and start this node again.");

@@ -104,7 +104,7 @@ mod heavy {
         let old = Cluster::start(folder.path(), "old", 3);
         old.active().put_ok("sys/mounts/kv", &old.root, &json!({ "type": "kv" }));
         let min_count = save_under_writes(&old, &file);
-        assert!(!Path::new(&format!("{file}.part")).exists());
+        assert!(std::fs::read_dir(folder.path()).unwrap().all(|entry| entry.unwrap().path().extension() != Some("part".as_ref())));
         let log = std::fs::read_to_string(old.standby().log_path()).unwrap();
         assert!(log.contains("a snapshot is being sent"), "the standby has created the snapshot");
         snapshot(old.standby(), "hvs.nobody", &["save", &format!("{file}.none")], 2);

@@ -12,9 +12,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use crate::log::sync::sync_folder;
 use crate::types::{Snapshot, SnapshotMeta, index_of};
 use coffer_chaos::failpoint;
+use coffer_files::sync_folder;
 use coffer_storage::StateStore;
 
 const HEAD: &str = "head.json";

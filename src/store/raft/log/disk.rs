@@ -181,7 +181,7 @@ impl LogFileSystem for SystemDisk {
         fs::remove_file(file)
     }
     fn sync_folder(&self, folder: &Path) -> io::Result<()> {
-        File::open(folder)?.sync_all()
+        coffer_files::sync_folder(folder)
     }
     fn usage(&self, folder: &Path) -> io::Result<DiskUsage> {
         let usage = FileSystemUsage::read(folder)?;

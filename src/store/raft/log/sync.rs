@@ -2,7 +2,6 @@
 //!
 //! Not here: when to sync (`log::writer`), recovery (`log::recovery`).
 
-use std::fs::File;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -54,12 +53,4 @@ impl LogSync {
         metrics::log_synced(began.elapsed());
         Ok(())
     }
-}
-
-/// Makes the names in a folder durable without counting, for files outside of the log.
-///
-/// # Errors
-/// If the fsync fails.
-pub fn sync_folder(folder: &Path) -> io::Result<()> {
-    File::open(folder)?.sync_all()
 }

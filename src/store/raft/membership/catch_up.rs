@@ -17,8 +17,8 @@ use parking_lot::Mutex;
 use crate::apply::adapter::StateMachine;
 use crate::log::LogControl;
 use crate::network::wire::encode;
-use crate::recovery::unrecovered_writes::replace_file;
 use crate::types::{LogId, Types, Vote};
+use coffer_files::Access;
 
 /// Exists once a leader has contacted this node. Contains the commit index that it sent then, or `null` while that is unknown.
 const FILE: &str = "catch-up.json";
@@ -79,7 +79,7 @@ impl CatchUp {
         // A new leader doesn't know which earlier entries are committed until it has committed one of its own term.
         let upto = committed.filter(|id| *id.leader_id == vote.leader_id.term);
         if *progress != Progress::Joining(upto) {
-            replace_file(&self.folder, FILE, &encode(&upto))?;
+            coffer_files::replace(&self.folder.join(FILE), &encode(&upto), Access::default())?;
             *progress = Progress::Joining(upto);
         }
         Ok(())

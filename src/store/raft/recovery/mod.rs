@@ -10,8 +10,8 @@ pub(crate) mod peers_file;
 pub(crate) mod unrecovered_writes;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs;
+use std::io;
 use std::path::Path;
 use std::pin::pin;
 
@@ -24,8 +24,8 @@ use super::log::{self, LOG, LogStore};
 use super::types::{Entry, LogId, MemberInfo, Membership, Vote, log_id};
 use super::{Peer, RaftConfig, StartError};
 use crate::log::file::unsupported_format;
-use crate::log::sync::sync_folder;
 use crate::membership::catch_up::CatchUp;
+use coffer_files::{Access, sync_folder};
 use coffer_pool::run_blocking;
 use coffer_storage::StateStore;
 use coffer_types::{Index, NodeId, Term};
@@ -177,12 +177,7 @@ fn peers_of(membership: &Membership) -> Vec<Peer> {
 
 /// Writes `peers.json`. A crash leaves the complete file or none.
 fn write_whole(folder: &Path, bytes: &[u8]) -> io::Result<()> {
-    let part = folder.join("peers.json.new");
-    let mut file = File::create(&part)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&part, folder.join(FILE))?;
-    sync_folder(folder)
+    coffer_files::replace(&folder.join(FILE), bytes, Access::default())
 }
 
 #[cfg(test)]

@@ -7,8 +7,8 @@
 //!
 //! Not here: how a node learns that it was left out (`fence`, `watcher`), how operators get the writes back (`docs/runbooks/quorum.md`).
 
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
@@ -24,10 +24,10 @@ use tokio::time::{sleep, timeout};
 use super::epoch;
 use crate::RaftStatus;
 use crate::log::LogControl;
-use crate::log::sync::sync_folder;
 use crate::network::transport::{RaftRpc, Transport};
 use crate::network::wire::{decode, encode};
 use crate::types::LogId;
+use coffer_files::Access;
 use coffer_state_machine::{Command, decode_command};
 use coffer_types::Scope;
 
@@ -72,7 +72,7 @@ pub fn add_recovery_point(folder: &Path, epoch: u64, last: LogId) -> io::Result<
     let mut points = recovery_points(folder);
     points.retain(|point| point.epoch != epoch);
     points.push(RecoveryPoint { epoch, last });
-    replace_file(folder, RECOVERY_POINTS_FILE, &encode(&points))
+    coffer_files::replace(&folder.join(RECOVERY_POINTS_FILE), &encode(&points), Access::default())
 }
 
 /// Returns the recoveries of this node.
@@ -85,16 +85,6 @@ pub fn respond(request: &RecoveryPointRequest, points: &[RecoveryPoint], epoch: 
     let next = points.iter().find(|point| Some(point.epoch) == request.epoch.checked_add(1));
     let is_plain_removal = request.epoch == epoch && !is_member;
     encode(&RecoveryPointResponse { last: next.map(|point| point.last), is_plain_removal })
-}
-
-/// Replaces a file. A crash leaves the earlier content or the new one.
-pub fn replace_file(folder: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let new = folder.join(format!("{name}.new"));
-    let mut file = File::create(&new)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&new, folder.join(name))?;
-    sync_folder(folder)
 }
 
 /// Counts the unrecovered writes of this node once it was removed.
@@ -138,7 +128,7 @@ impl UnrecoveredWrites {
     }
 
     fn report(&self, writes: u64) {
-        if let Err(error) = replace_file(&self.folder, COUNT, &encode(&writes)) {
+        if let Err(error) = coffer_files::replace(&self.folder.join(COUNT), &encode(&writes), Access::default()) {
             tracing::warn!(%error, "failed to store the number of writes that the recovered cluster lacks");
         }
         if writes > 0 {

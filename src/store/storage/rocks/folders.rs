@@ -3,12 +3,12 @@
 //! After a crash, `CURRENT` names the old folder or the new one. The next start removes all others.
 
 use std::fs::{self, File};
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::StorageError;
 use coffer_chaos::failpoint;
+use coffer_files::Access;
 
 const POINTER: &str = "CURRENT";
 
@@ -61,14 +61,10 @@ impl StateFolder {
     /// Makes this folder the current one.
     pub(super) fn make_current(&self) -> Result<(), StorageError> {
         let action = "replace the file CURRENT";
-        let draft = self.parent.join("CURRENT.new");
-        let mut file = File::create(&draft).map_err(StorageError::io(action))?;
-        file.write_all(self.name().as_bytes()).map_err(StorageError::io(action))?;
-        file.sync_all().map_err(StorageError::io(action))?;
         failpoint!("pointer-rename.before", StorageError::io(action)(std::io::Error::other("told to fail")));
-        fs::rename(&draft, self.parent.join(POINTER)).map_err(StorageError::io(action))?;
+        coffer_files::replace(&self.parent.join(POINTER), self.name().as_bytes(), Access::default()).map_err(StorageError::io(action))?;
         failpoint!("pointer-rename.after", StorageError::io(action)(std::io::Error::other("told to fail")));
-        sync(&self.parent)
+        Ok(())
     }
 
     /// Removes the folder after the last reader has finished.
@@ -100,7 +96,7 @@ fn number_of(name: &str) -> Option<u64> {
 }
 
 fn sync(folder: &Path) -> Result<(), StorageError> {
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(StorageError::io("sync a folder"))
+    coffer_files::sync_folder(folder).map_err(StorageError::io("sync a folder"))
 }
 
 fn copy(from: &Path, to: &Path) -> std::io::Result<()> {

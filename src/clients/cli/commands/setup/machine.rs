@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::config_file::listen_address;
 use crate::failure::Failure;
-use crate::files::{self, Owner, PARTIAL_SUFFIX, read_if_present};
+use crate::files::{self, Owner, read_if_present};
 use crate::input;
 use crate::invocation::Invocation;
 use coffer_authority::{NODE_CERT_FILE, NodeAddress};
@@ -147,7 +147,7 @@ impl Machine {
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
             Err(error) => return Err(Failure::local(format!("cannot read {}: {error}", self.data_folder.display()))),
         };
-        if let Some(name) = names.iter().filter(|name| *name != "lost+found" && !name.ends_with(PARTIAL_SUFFIX)).min() {
+        if let Some(name) = names.iter().filter(|name| *name != "lost+found" && coffer_files::final_name(name).is_none()).min() {
             return Err(self.has_data(&format!("{name:?}")));
         }
         if read_if_present(&self.config_file)?.is_some_and(|text| !text.trim().is_empty() && text != PACKAGED_CONFIG) {
