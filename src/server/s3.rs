@@ -20,7 +20,7 @@ use ureq::unversioned::resolver::DefaultResolver;
 use super::join_client::trusted_by_system;
 use coffer_core::snapshots::auto::{Bucket, Encryption, ObjectStorage, SnapshotFile};
 use coffer_sdk::external::aws::{USE_FIPS, default_endpoint};
-use coffer_sdk::external::{Backoff, RetryAfter};
+use coffer_sdk::external::{RetryAfter, RetryPolicy};
 use coffer_tls as tls;
 use coffer_types::{Clock, SystemClock, parse_lenient_bool};
 
@@ -193,7 +193,7 @@ impl Remote {
 
     /// Sends a request, and retries it if the storage is overloaded.
     fn call(&self, method: &str, url: &str, headers: &[(&'static str, String)], body: &[u8]) -> Result<S3Response, String> {
-        let mut next_delay = Backoff::new(RETRIES).delays(2 * CALL_MAX);
+        let mut next_delay = RetryPolicy::new(RETRIES).delays(2 * CALL_MAX);
         loop {
             let mut request = ureq::http::Request::builder().method(method).uri(url);
             for (name, value) in headers {

@@ -1,4 +1,4 @@
-//! Renewal times of tokens, leases and certificates, and exponential back-off with jitter. Pure, except for randomness.
+//! Renewal times of tokens, leases and certificates, and jitter for retries. Pure, except for randomness.
 
 use std::time::Duration;
 
@@ -53,31 +53,9 @@ impl Lifetime {
     }
 }
 
-/// Exponential back-off: delays double up to a limit.
-#[derive(Clone, Debug)]
-pub struct Backoff {
-    min: Duration,
-    max: Duration,
-    next: Duration,
-}
-
-impl Backoff {
-    /// Creates a back-off with the first and the longest delay.
-    pub fn new(min: Duration, max: Duration) -> Self {
-        Self { min, max, next: min }
-    }
-
-    /// Resets the delay after a success.
-    pub fn reset(&mut self) {
-        self.next = self.min;
-    }
-
-    /// Returns the next delay, with up to a quarter of jitter, so that clients that failed together don't retry together.
-    pub fn wait(&mut self, dice: f64) -> Duration {
-        let wait = self.next.mul_f64(1.0 - dice.clamp(0.0, 1.0) / 4.0);
-        self.next = self.next.saturating_mul(2).min(self.max);
-        wait
-    }
+/// Shortens the delay of a retry by up to a quarter, so that clients that failed together don't retry together.
+pub fn with_jitter(delay: Duration) -> Duration {
+    delay.mul_f64(1.0 - random_fraction() / 4.0)
 }
 
 /// Returns a random number between 0 and 1.
@@ -103,11 +81,9 @@ mod tests {
     }
 
     #[test]
-    fn delays_grow_up_to_a_limit() {
-        let mut backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(5));
-        let mut secs = || backoff.wait(0.0).as_secs();
-        assert_eq!([secs(), secs(), secs(), secs(), secs()], [1, 2, 4, 5, 5]);
-        backoff.reset();
-        assert_eq!(backoff.wait(1.0), Duration::from_millis(750));
+    fn jitter_shortens_a_delay_by_up_to_a_quarter() {
+        let millis: Vec<u128> = (0..100).map(|_| with_jitter(Duration::from_secs(1)).as_millis()).collect();
+        assert!(millis.iter().all(|millis| (750..=1000).contains(millis)), "{millis:?}");
+        assert!(millis.iter().any(|other| *other != millis[0]));
     }
 }

@@ -16,6 +16,7 @@ use super::render::{Plan, Renderer};
 use super::{discovery, persist, supervisor};
 use coffer_cli::{Client, Connection};
 use coffer_telemetry as telemetry;
+use coffer_types::Backoff;
 
 /// Settings of an agent.
 pub struct Setup {
@@ -143,7 +144,7 @@ fn log_in(
     let (restored, cache_file) = config.persist.as_ref().map(persist::open).transpose()?.unwrap_or_default();
     let connection = Connection { closes_idle: config.closes_idle.auto_auth, ..connection.clone() };
     let only_once = config.exit_after_auth;
-    let backoff = (auto_auth.login.min_backoff, auto_auth.login.max_backoff);
+    let backoff = Backoff::new(auto_auth.login.min_backoff, auto_auth.login.max_backoff);
     let token = restored.as_ref().map(|state| state.token.clone());
     let (login, sessions) = AutoAuth::new(auto_auth.login, connection.clone(), cloud, token, doubts.clone());
     spawn(parts, stop, async move {

@@ -15,11 +15,11 @@ use super::{Job, JobSpec, JobState, JobStore, ProgressCounter};
 use crate::base::{ActiveNodeService, BackgroundTask, DerivedState as _, StartError, WriteError, keys};
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
-use coffer_types::{RowKey, Scope};
+use coffer_types::{Backoff, RowKey, Scope};
 
-/// Delay before the first retry. Doubles after each failure, up to [`RETRY_DELAY_MAX`].
 const RETRY_DELAY: Duration = Duration::from_secs(2);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
+/// Delays between the attempts of a job.
+const RETRY_BACKOFF: Backoff = Backoff::new(RETRY_DELAY, Duration::from_secs(60));
 /// Most attempts of a job whose request no longer waits.
 const ATTEMPTS_MAX: u32 = 6;
 /// How long the result of a requested job is listed.
@@ -180,7 +180,7 @@ impl Worker {
     /// Returns the time until the next attempt of a job, or until its result expires.
     fn delay(&self, job: &Job) -> Duration {
         if job.state.is_active() {
-            return RETRY_DELAY.saturating_mul(2_u32.saturating_pow(job.failures.saturating_sub(1))).min(RETRY_DELAY_MAX);
+            return RETRY_BACKOFF.delay(job.failures.saturating_sub(1));
         }
         // Without its row, a cancelled cleanup would be submitted again.
         if job.spec.kind.is_cleanup() {

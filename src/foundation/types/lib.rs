@@ -3,6 +3,7 @@
 //! Everything here is plain data: no I/O, no clock of its own, no async. All other folders may use it and it uses none of them.
 
 mod address;
+mod backoff;
 mod boolean;
 mod cidr;
 pub mod control_group;
@@ -36,6 +37,7 @@ mod url_credentials;
 mod version;
 
 pub use address::{host_and_port, listening, url_of};
+pub use backoff::Backoff;
 pub use boolean::{parse_bool, parse_lenient_bool};
 pub use cidr::{Cidr, CidrError};
 pub use exact_numbers::ExactNumbers;

@@ -19,15 +19,13 @@ use coffer_core::node::health::HealthKind;
 use coffer_core::{Core, NodeState};
 use coffer_pool::run_blocking;
 use coffer_telemetry::LogRateLimit;
+use coffer_types::Backoff;
 
 /// Whether the registry has the current state of this node. Asks: do clients still find the right node? Labels: `registry`, bounded by the
 /// configuration.
 const UP_TO_DATE: &str = "coffer_service_registration_up_to_date";
 
-/// Delay before the first retry after a failure. Doubles after each failure,
-const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
-/// up to this limit.
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 /// How long shutdown may wait for a registry.
 const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -62,7 +60,7 @@ async fn keep(
     stop: CancellationToken,
 ) {
     let name = registry.name();
-    let (mut last_reported, mut retry, log_limit) = (None, RETRY_DELAY_MIN, LogRateLimit::default());
+    let (mut last_reported, mut backoff, log_limit) = (None, RETRY_BACKOFF, LogRateLimit::default());
     loop {
         node_state.borrow_and_update();
         let (now, to) = (health(), registry.clone());
@@ -73,16 +71,16 @@ async fn keep(
                 if last_reported.is_none() {
                     tracing::info!(registry = name, "registered this node");
                 }
-                (last_reported, retry) = (Some(now), RETRY_DELAY_MIN);
+                last_reported = Some(now);
+                backoff.reset();
                 registry.refresh_interval()
             }
             Err(why) => {
                 if let Some(unsaid) = log_limit.check(Instant::now()) {
                     tracing::warn!(registry = name, why, unsaid, "failed to update the service registry");
                 }
-                let pause = retry;
-                (last_reported, retry) = (None, (retry * 2).min(RETRY_DELAY_MAX));
-                pause
+                last_reported = None;
+                backoff.next_delay()
             }
         };
         tokio::select! {

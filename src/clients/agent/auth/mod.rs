@@ -19,10 +19,10 @@ use tokio::time::Instant;
 pub use self::cloud::CloudAccess;
 use self::login::{AuthenticatedSession, LoginTarget};
 use super::config::Login;
-use super::lifetime::{Backoff, Lifetime, RenewalStep, random_fraction};
+use super::lifetime::{Lifetime, RenewalStep, random_fraction, with_jitter};
 use super::{blocking, describe, metrics};
 use coffer_cli::{ApiCall, CallError, Client, Connection};
-use coffer_types::Secret;
+use coffer_types::{Backoff, Secret};
 
 /// Shortest interval between lookups after refusals: some clients are refused for good reason, again and again.
 const LOOKUP_INTERVAL_MIN: Duration = Duration::from_secs(5);
@@ -105,7 +105,7 @@ impl AutoAuth {
                     if self.login.exit_on_err {
                         return Err(format!("login at {} failed: {reason}", self.login.mount_path));
                     }
-                    let wait = backoff.wait(random_fraction());
+                    let wait = with_jitter(backoff.next_delay());
                     tracing::error!(reason, ?wait, mount = self.login.mount_path, "login failed, retrying");
                     tokio::time::sleep(wait).await;
                 }
@@ -179,7 +179,7 @@ impl AutoAuth {
                         tracing::warn!(reason = describe(&error), "the token expired before its renewal, logging in again");
                         return;
                     }
-                    let wait = backoff.wait(random_fraction());
+                    let wait = with_jitter(backoff.next_delay());
                     tracing::warn!(reason = describe(&error), ?wait, "failed to renew the token, retrying");
                     step = RenewalStep::Renew(granted.elapsed() + wait);
                 }

@@ -6,10 +6,10 @@ use serde_json::{Value, json};
 
 use super::{Session, TokenWatch};
 use crate::config::Sink;
-use crate::lifetime::{Backoff, random_fraction};
+use crate::lifetime::with_jitter;
 use crate::{blocking, describe, file};
 use coffer_cli::{ApiCall, Client, Connection};
-use coffer_types::Ttl;
+use coffer_types::{Backoff, Ttl};
 
 /// Runs until the agent stops; with `only_once`, until one token is in all files.
 pub async fn run(sinks: Vec<Sink>, connection: Connection, mut sessions: TokenWatch, only_once: bool) {
@@ -29,7 +29,7 @@ pub async fn run(sinks: Vec<Sink>, connection: Connection, mut sessions: TokenWa
         }
         let has_failed = !is_written && sessions.borrow().is_some();
         let retry =
-            async { if has_failed { tokio::time::sleep(backoff.wait(random_fraction())).await } else { std::future::pending().await } };
+            async { if has_failed { tokio::time::sleep(with_jitter(backoff.next_delay())).await } else { std::future::pending().await } };
         tokio::select! {
             () = retry => {}
             Ok(()) = sessions.changed() => {}

@@ -10,8 +10,9 @@ use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::blocking;
-use crate::lifetime::{Backoff, random_fraction};
+use crate::lifetime::with_jitter;
 use coffer_cli::{ApiCall, Client, EventStream, SubscribeError};
+use coffer_types::Backoff;
 
 /// Changes that wait for the renderer. With more, the subscription stops reading (back-pressure).
 const QUEUED_MAX: usize = 256;
@@ -106,7 +107,7 @@ async fn subscribe(client: Client, mut backoff: Backoff, changes: mpsc::Sender<C
                 REFUSED_DELAY
             }
             ended => {
-                let (reason, wait) = (ended.err().map(|error| error.to_string()), backoff.wait(random_fraction()));
+                let (reason, wait) = (ended.err().map(|error| error.to_string()), with_jitter(backoff.next_delay()));
                 tracing::info!(reason, ?wait, "no subscription to changes of secrets, retrying");
                 wait
             }

@@ -35,13 +35,13 @@ use self::secrets::{SecretQuery, Secrets};
 use super::auth::{Session, TokenRejectionNotifier, TokenWatch, until};
 use super::config::{Command, Config, Output, Rendering, Source, TemplateConfig};
 use super::file::Owner;
-use super::lifetime::{Backoff, random_fraction};
+use super::lifetime::with_jitter;
 use super::persist::{CacheFile, SavedState};
 use super::{blocking, file};
 use coffer_cli::{Client, Connection};
 use coffer_config_file::read_text;
 use coffer_template::Template;
-use coffer_types::{Clock, SystemClock};
+use coffer_types::{Backoff, Clock, SystemClock};
 
 /// Shortest pause between two rounds after changes, so that a burst of writes runs a command once.
 const CHANGE_PAUSE: Duration = Duration::from_millis(500);
@@ -112,8 +112,8 @@ pub struct Renderer {
     pub doubts: TokenRejectionNotifier,
     /// Receives the variables, once all are rendered.
     pub variables: watch::Sender<Option<Variables>>,
-    /// First delay after a failure, and the longest.
-    pub backoff: (Duration, Duration),
+    /// Delays after failures.
+    pub backoff: Backoff,
     /// Most retries of a round.
     pub retries: u32,
     /// Whether to stop once all files are written.
@@ -130,7 +130,7 @@ impl Renderer {
     /// # Errors
     /// With `exit_on_retry_failure`: a template that fails after all retries, or a failed command.
     pub async fn run(mut self) -> Result<(), String> {
-        let mut backoff = Backoff::new(self.backoff.0, self.backoff.1);
+        let mut backoff = self.backoff;
         let mut failed = 0;
         let mut current: Option<(Arc<Session>, Secrets)> = None;
         let mut subscription = None;
@@ -169,7 +169,7 @@ impl Renderer {
             .await;
             let (_, secrets) = current.insert((session, asking));
             if !self.only_once && secrets.has_watched_paths() {
-                subscription.get_or_insert_with(|| Subscription::start(client, Backoff::new(self.backoff.0, self.backoff.1)));
+                subscription.get_or_insert_with(|| Subscription::start(client, self.backoff));
             }
             let due = if round.failures.is_empty() {
                 backoff.reset();
@@ -184,7 +184,7 @@ impl Renderer {
                 round.due.map(Instant::from_std)
             } else {
                 failed += 1;
-                let wait = backoff.wait(random_fraction());
+                let wait = with_jitter(backoff.next_delay());
                 for reason in &round.failures {
                     tracing::error!(reason, ?wait, "failed to render a template, retrying");
                 }

@@ -11,9 +11,10 @@ use crate::invocation::{Invocation, members_of};
 use crate::output::json::ordered;
 use crate::output::table;
 use crate::output::value::go_text;
+use coffer_types::Backoff;
 
-/// Longest pause between two status requests for a move.
-const POLL_MAX: Duration = Duration::from_secs(10);
+/// Delays between the status requests for a move.
+const POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(10));
 
 const ENTRY_ORDER: &[&str] = &[
     "uuid",
@@ -141,7 +142,7 @@ pub fn move_mount(run: &mut Invocation, kind: &str, source: &str, target: &str, 
         return Ok(0);
     }
     run.print_message(&format!("Started moving {kind} {source} to {target}, with migration ID {id}"));
-    let mut pause = Duration::from_millis(200);
+    let mut backoff = POLL_BACKOFF;
     loop {
         let response = client
             .envelope(&ApiCall::get(format!("sys/remount/status/{id}")))
@@ -161,8 +162,7 @@ pub fn move_mount(run: &mut Invocation, kind: &str, source: &str, target: &str, 
             }
             _ => {
                 run.print_message(&format!("Waiting for terminal status in migration of {kind} {source}, with migration ID {id}"));
-                std::thread::sleep(pause);
-                pause = (pause * 2).min(POLL_MAX);
+                std::thread::sleep(backoff.next_delay());
             }
         }
     }

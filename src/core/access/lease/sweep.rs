@@ -1,7 +1,7 @@
 //! Processes one entry of the expiration queue: a step of a token's sweep, or an attempt to revoke a lease.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::lookup::{LeaseRecord, find};
 use super::{LeaseManager, metrics};
@@ -14,14 +14,14 @@ use crate::access::{Lease, StoredLease};
 use crate::base::{WriteError, keys, portable};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::EngineError;
-use coffer_types::{KeyPrefix, RowKey, Scope, Secret, Timestamp};
+use coffer_types::{Backoff, KeyPrefix, RowKey, Scope, Secret, Timestamp};
 
 /// Number of rows of one kind that a step deletes.
 const STEP_ROWS: usize = 50;
 /// Maximum number of attempts to revoke a lease.
 const ATTEMPTS_MAX: u32 = 6;
-/// Delay before the first retry. Doubles after each failure.
-const RETRY_DELAY_MS: u64 = 10_000;
+/// Delays of retries, before jitter. The longest is more than a week.
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(10 << 16));
 /// Delay of a revocation while the lease's external task still runs.
 const TASK_DELAY_MS: u64 = 2_000;
 
@@ -309,7 +309,7 @@ impl LeaseManager {
 
     /// Exponential back-off with jitter: the delay after this number of failures.
     pub(super) fn retry_delay_ms(&self, failures: u32) -> u64 {
-        let full = RETRY_DELAY_MS << failures.saturating_sub(1).min(16);
+        let full = RETRY_BACKOFF.delay(failures.saturating_sub(1)).as_secs() * 1000;
         let random = u64::from(u16::from_be_bytes(coffer_crypto::entropy::random(self.ctx.entropy.as_ref())));
         full / 2 + full * random / 65_535
     }

@@ -4,16 +4,13 @@ use std::time::Duration;
 
 use crate::base::NodeState;
 use coffer_raft::Peer;
-use coffer_types::Term;
+use coffer_types::{Backoff, Term};
 
-/// First delay after a failed start.
-const RETRY_FIRST: Duration = Duration::from_secs(1);
-/// Longest delay after failed starts.
-const RETRY_MAX: Duration = Duration::from_secs(30);
-/// First delay after a leadership transfer: the next leader may transfer leadership back because it can't be active either.
-const HAND_OVER_FIRST: Duration = Duration::from_millis(250);
-/// Longest such delay. In a cluster of sealed nodes, leadership moves around until one is unsealed.
-const HAND_OVER_MAX: Duration = Duration::from_secs(3);
+/// Delays after failed starts.
+const START_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
+/// Delays after leadership transfers: the next leader may transfer leadership back because it can't be active either. In a cluster of
+/// sealed nodes, leadership moves around until one is unsealed.
+const HAND_OVER_BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(3));
 /// How often leadership returns to a node that stepped down before that node accepts it: apparently no other node can be active.
 const RETURNS_MAX: u32 = 2;
 
@@ -162,7 +159,7 @@ impl Machine {
                     if self.now.has_other_voters {
                         out.push(Action::HandOver);
                     }
-                    let pause = RETRY_FIRST.saturating_mul(1 << (self.failures - 1).min(5)).min(RETRY_MAX);
+                    let pause = START_BACKOFF.delay(self.failures - 1);
                     self.pause(PausedAction::Start, pause, &mut out);
                 }
             }
@@ -213,7 +210,7 @@ impl Machine {
         let leads_in_vain = self.now.leads && self.now.has_other_voters && !self.wants_active();
         if leads_in_vain && self.pausing.is_none() && self.phase == Phase::Idle {
             out.push(Action::HandOver);
-            let pause = HAND_OVER_FIRST.saturating_mul(1 << self.hand_overs.min(5)).min(HAND_OVER_MAX);
+            let pause = HAND_OVER_BACKOFF.delay(self.hand_overs);
             self.hand_overs = self.hand_overs.saturating_add(1);
             self.pause(PausedAction::HandOver, pause, out);
         }

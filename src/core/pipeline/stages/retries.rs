@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::base::{CommitError, RequestError, WriteError};
 use coffer_crypto::entropy::{Entropy, random};
+use coffer_types::Backoff;
 use coffer_types::limits::CONFLICT_RETRIES_MAX;
 
 /// Later attempts commit alone, so that other members of a group can't starve a request.
@@ -77,7 +78,7 @@ impl Retries {
     /// Returns a random delay of up to 16 ms, for a retry without row locks.
     pub fn backoff(&self, entropy: &dyn Entropy) -> Duration {
         let [share] = random(entropy);
-        let longest = Duration::from_micros(250 << self.attempts.min(6));
+        let longest = Backoff::new(Duration::from_micros(250), Duration::from_millis(16)).delay(self.attempts);
         longest * u32::from(share) / u32::from(u8::MAX)
     }
 

@@ -13,29 +13,27 @@ use crate::set::site::merge_addrs;
 use coffer_barrier::Txn;
 use coffer_rules::RoleEvent;
 use coffer_sdk::EngineError;
-use coffer_types::{Generation, Scope};
+use coffer_types::{Backoff, Generation, Scope};
 
 /// Time that the target has for its promotion.
 const PROMOTION_TIME: Duration = Duration::from_secs(3);
-/// First and longest delay after a failed step.
-const RETRY_DELAY: Duration = Duration::from_millis(50);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(2);
+/// Delays after failed steps.
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 
 impl Controller {
     /// Continues each stored switchover until it has ended. Runs on the active node until it is dropped.
     pub async fn run_switchovers(self: Arc<Self>) {
-        let mut delay = RETRY_DELAY;
+        let mut backoff = RETRY_BACKOFF;
         loop {
             match self.advance_switchover().await {
                 Ok(true) => {}
                 Ok(false) => {
-                    delay = RETRY_DELAY;
+                    backoff.reset();
                     self.role_changed.notified().await;
                 }
                 Err(error) => {
                     tracing::warn!(%error, "failed to continue the switchover, retrying");
-                    sleep(delay).await;
-                    delay = (delay * 2).min(RETRY_DELAY_MAX);
+                    sleep(backoff.next_delay()).await;
                 }
             }
         }

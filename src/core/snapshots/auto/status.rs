@@ -1,15 +1,15 @@
 //! Status and schedule of one configuration. Stored, so that a new active node continues the schedule.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::base::keys;
 use coffer_barrier::{BarrierError, Txn};
-use coffer_types::{Timestamp, Ttl};
+use coffer_types::{Backoff, Timestamp, Ttl};
 
-/// Delay before the first retry. Doubles after each failure, up to the longest delay.
-const RETRY_FIRST: u64 = 30;
-const RETRY_LONGEST: u64 = 3600;
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(30), Duration::from_secs(3600));
 
 /// A successful snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,7 +68,7 @@ impl Status {
             0 if self.start_ms == 0 => Timestamp(0),
             0 => Timestamp(self.start_ms).plus(interval),
             failures => {
-                let wait = RETRY_FIRST.saturating_mul(1 << (failures - 1).min(16)).min(RETRY_LONGEST);
+                let wait = RETRY_BACKOFF.delay(failures - 1).as_secs();
                 Timestamp(self.end_ms).plus(Ttl(wait).min(interval))
             }
         }

@@ -92,7 +92,7 @@ impl Api<'_> {
             let response = external::call_once(self.connector, call.clone(), &TlsTrust::default()).await?;
             if response.status == 429 || response.status >= 500 { Err(RestError::of(&url, &response)) } else { Ok(response) }
         };
-        let response = self.opened.config.backoff().retry(RestError::is_busy, attempt).await;
+        let response = self.opened.config.retry_policy().retry(RestError::is_busy, attempt).await;
         Ok((url, response.map_err(|error| ExternalError(error.text))?))
     }
 

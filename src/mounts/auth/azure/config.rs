@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::cloud_rotation::NextSecret;
-use coffer_sdk::external::Backoff;
+use coffer_sdk::external::RetryPolicy;
 use coffer_sdk::mount_identity::{AZURE, AzureLogin, Federation};
 use coffer_sdk::{Call, EngineError, Field, FieldData, FieldType, Reply, Storage};
 use coffer_types::Ttl;
@@ -125,8 +125,8 @@ impl Config {
         self.root_password_ttl.filter(|ttl| *ttl != Ttl::ZERO).unwrap_or(Ttl(4380 * 3600))
     }
 
-    pub(super) fn backoff(&self) -> Backoff {
-        Backoff {
+    pub(super) fn retry_policy(&self) -> RetryPolicy {
+        RetryPolicy {
             retries: self.max_retries.map_or(3, |retries| u32::try_from(retries.min(10)).unwrap_or(0)),
             first_delay: Duration::from_secs(self.retry_delay.map_or(4, |delay| delay.0)),
             max_delay: Duration::from_secs(self.max_retry_delay.map_or(60, |delay| delay.0)),
@@ -190,11 +190,11 @@ impl Config {
 pub(super) fn read(storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let Some(config) = storage.get_json::<Config>(ROW)? else { return Ok(Reply::not_found()) };
     // As in Vault, delays are returned in nanoseconds.
-    let (backoff, nanoseconds) = (config.backoff(), |delay: Duration| delay.as_secs().saturating_mul(1_000_000_000));
+    let (policy, nanoseconds) = (config.retry_policy(), |delay: Duration| delay.as_secs().saturating_mul(1_000_000_000));
     let data = json!({
         "max_retries": config.max_retries.unwrap_or(3),
-        "max_retry_delay": nanoseconds(backoff.max_delay),
-        "retry_delay": nanoseconds(backoff.first_delay),
+        "max_retry_delay": nanoseconds(policy.max_delay),
+        "retry_delay": nanoseconds(policy.first_delay),
         "client_id": config.client_id,
         "environment": config.environment,
         "login_url": config.login_url,

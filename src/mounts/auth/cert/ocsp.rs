@@ -25,7 +25,7 @@ use super::role::{Role, certificates};
 use coffer_crypto::hash::Hash;
 use coffer_sdk::certificate_path::is_valid_at;
 use coffer_sdk::external::rest::RestError;
-use coffer_sdk::external::{Backoff, ExternalRequest, TlsTrust, call_once as send};
+use coffer_sdk::external::{ExternalRequest, RetryPolicy, TlsTrust, call_once as send};
 use coffer_sdk::{EngineError, Storage};
 use coffer_types::Timestamp;
 
@@ -200,7 +200,7 @@ async fn ask_one(
         let reply = send(engine.connector.as_ref(), requested.clone(), &trust).await?;
         if reply.status < 500 { Ok(reply) } else { Err(RestError::of(url, &reply)) }
     };
-    let reply = Backoff::new(role.ocsp.max_retries).retry(|_| true, attempt).await.map_err(StatusError::unavailable)?;
+    let reply = RetryPolicy::new(role.ocsp.max_retries).retry(|_| true, attempt).await.map_err(StatusError::unavailable)?;
     let status = read(&reply.body, question, issuer, now)?;
     if !status.is_recent(role, now) {
         return Err(StatusError::unavailable("the response is older than ocsp_this_update_max_age"));

@@ -11,7 +11,7 @@ use super::config::{Config, NO_SECRET};
 use coffer_sdk::EngineError;
 use coffer_sdk::external::oauth::AccessToken;
 use coffer_sdk::external::rest::{self, RestError, encode};
-use coffer_sdk::external::{Backoff, TlsTrust};
+use coffer_sdk::external::{RetryPolicy, TlsTrust};
 use coffer_sdk::mount_identity::AzureLogin;
 use coffer_types::Timestamp;
 
@@ -88,7 +88,7 @@ impl<'c> Client<'c> {
         attempt: impl Fn() -> F,
     ) -> Result<T, RestError> {
         let deadline = REPLICATION_TIMEOUT.saturating_sub(self.began.elapsed());
-        let result = Backoff::new(u32::MAX).retry_within(deadline, &is_delay, attempt).await;
+        let result = RetryPolicy::new(u32::MAX).retry_within(deadline, &is_delay, attempt).await;
         // A delay of Azure is no error of the client.
         result.map_err(|error| if is_delay(&error) { RestError { status: None, ..error } } else { error })
     }

@@ -14,10 +14,10 @@ use super::{CallGuard, Epoch, MountServices, PluginRequest, SpecialPaths};
 use crate::metrics::FailedMount;
 use crate::{PluginEntry, PluginHost, StartError};
 use coffer_sdk::{EngineError, MountClass};
-use coffer_types::Scope;
+use coffer_types::{Backoff, Scope};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-const BACKOFF_MIN: Duration = Duration::from_millis(50);
+const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), BACKOFF_MAX);
 /// Also the uptime after which the back-off is reset.
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// Time that a request waits for a start.
@@ -137,7 +137,7 @@ impl PluginMount {
     }
 
     async fn supervise(&self) {
-        let mut backoff = BACKOFF_MIN;
+        let mut backoff = RESTART_BACKOFF;
         loop {
             self.poll_while(|| self.epoch().is_none()).await;
             let Some(epoch) = self.epoch() else { continue };
@@ -152,18 +152,21 @@ impl PluginMount {
                     let began = Instant::now();
                     let crash = self.serve(instance).await;
                     if self.epoch() != Some(epoch) || began.elapsed() >= BACKOFF_MAX {
-                        backoff = BACKOFF_MIN;
+                        backoff.reset();
                     }
                     // Requests wait for a quick restart.
-                    crash.filter(|_| backoff > POLL_INTERVAL).map(|reason| StartError::new("it crashes repeatedly", reason))
+                    crash.filter(|_| backoff.peek() > POLL_INTERVAL).map(|reason| StartError::new("it crashes repeatedly", reason))
                 }
             };
+            let delay = backoff.next_delay();
             if let Some(error) = error {
-                tracing::error!(path = self.server.mount().path, plugin = self.name, %error, retry_in = ?backoff, "plugin is not running");
+                tracing::error!(path = self.server.mount().path, plugin = self.name, %error, retry_in = ?delay, "plugin is not running");
                 self.state.send_replace(State::Failed { error, epoch, _metric: FailedMount::new(&self.name) });
             }
-            let is_reloaded = timeout(backoff, until_next_epoch()).await.is_ok();
-            backoff = if is_reloaded { BACKOFF_MIN } else { BACKOFF_MAX.min(backoff * 2) };
+            let is_reloaded = timeout(delay, until_next_epoch()).await.is_ok();
+            if is_reloaded {
+                backoff.reset();
+            }
         }
     }
 

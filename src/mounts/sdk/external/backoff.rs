@@ -7,6 +7,7 @@ use ::http::header::RETRY_AFTER;
 use tokio::time::{Instant, sleep};
 
 use coffer_crypto::entropy::{OsEntropy, random};
+use coffer_types::Backoff;
 
 /// Time after which no further attempt begins. Below the timeout of an external task.
 const DEADLINE: Duration = Duration::from_secs(26);
@@ -21,7 +22,7 @@ pub trait RetryAfter {
 
 /// Retry policy.
 #[derive(Clone, Copy, Debug)]
-pub struct Backoff {
+pub struct RetryPolicy {
     /// Maximum number of attempts after the first.
     pub retries: u32,
     /// Delay before the first retry. Doubles for each further one.
@@ -30,7 +31,7 @@ pub struct Backoff {
     pub max_delay: Duration,
 }
 
-impl Backoff {
+impl RetryPolicy {
     /// Creates a policy with delays from 250 ms to 4 s.
     pub const fn new(retries: u32) -> Self {
         Self { retries, first_delay: Duration::from_millis(250), max_delay: Duration::from_secs(4) }
@@ -70,11 +71,10 @@ impl Backoff {
 
     /// Returns a function from the delay that the service has requested to the delay before the next attempt; `None` after the last one.
     pub fn delays(mut self, deadline: Duration) -> impl FnMut(Option<Duration>) -> Option<Duration> {
-        let (began, mut delay) = (Instant::now(), self.first_delay.min(self.max_delay));
+        let (began, mut backoff) = (Instant::now(), Backoff::new(self.first_delay, self.max_delay));
         move |requested| {
             self.retries = self.retries.checked_sub(1)?;
-            let wait = requested.unwrap_or_default().max(with_jitter(delay));
-            delay = delay.saturating_mul(2).min(self.max_delay);
+            let wait = requested.unwrap_or_default().max(with_jitter(backoff.next_delay()).min(self.max_delay));
             (wait <= deadline.saturating_sub(began.elapsed())).then_some(wait)
         }
     }
@@ -112,8 +112,17 @@ mod tests {
             count.set(count.get() + 1);
             std::future::ready(Err::<(), _>(Busy(retry_after)))
         };
-        assert!(Backoff { max_delay: Duration::from_millis(1), ..Backoff::new(retries) }.retry(|_| true, attempt).await.is_err());
+        assert!(RetryPolicy { max_delay: Duration::from_millis(1), ..RetryPolicy::new(retries) }.retry(|_| true, attempt).await.is_err());
         count.get()
+    }
+
+    #[test]
+    fn jitter_does_not_exceed_the_longest_delay() {
+        let [first_delay, max_delay] = [4, 8].map(Duration::from_secs);
+        let mut next_delay = RetryPolicy { retries: 20, first_delay, max_delay }.delays(DEADLINE);
+        assert_eq!(next_delay(None).map(|delay| delay.as_secs()), Some(4));
+        assert_eq!([(); 10].map(|()| next_delay(None)), [Some(max_delay); 10]);
+        assert_eq!(next_delay(Some(2 * max_delay)), Some(2 * max_delay), "the service may request a longer delay");
     }
 
     #[tokio::test]

@@ -14,7 +14,7 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Backoff, Connector, ExternalError, RetryAfter, TlsTrust, host_and_port};
+use super::{Connector, ExternalError, RetryAfter, RetryPolicy, TlsTrust, host_and_port};
 
 /// Default timeout of a request.
 const CALL_MAX: Duration = Duration::from_secs(10);
@@ -70,7 +70,7 @@ pub struct ExternalResponse {
 /// # Errors
 /// As [`call_once`].
 pub async fn call(connector: &dyn Connector, request: ExternalRequest, trust: &TlsTrust) -> Result<ExternalResponse, ExternalError> {
-    let (began, mut next_delay) = (Instant::now(), Backoff::new(RETRIES).delays(request.patience));
+    let (began, mut next_delay) = (Instant::now(), RetryPolicy::new(RETRIES).delays(request.patience));
     loop {
         let patience = request.patience.saturating_sub(began.elapsed());
         let response = call_once(connector, ExternalRequest { patience, ..request.clone() }, trust).await?;
@@ -84,7 +84,7 @@ pub async fn call(connector: &dyn Connector, request: ExternalRequest, trust: &T
     }
 }
 
-/// Sends one request, for callers that classify the errors for [`Backoff`] themselves.
+/// Sends one request, for callers that classify the errors for [`RetryPolicy`] themselves.
 ///
 /// # Errors
 /// If the URL is invalid, or no complete response arrives in time.

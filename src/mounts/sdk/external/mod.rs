@@ -27,7 +27,7 @@ use async_trait::async_trait;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UdpSocket;
 
-pub use self::backoff::{Backoff, RetryAfter};
+pub use self::backoff::{RetryAfter, RetryPolicy};
 pub use self::http::{ExternalRequest, ExternalResponse, HttpRequest, HttpResponse, call, call_once, request_error};
 pub use testing::TestConnector;
 pub use token_cache::TokenCache;

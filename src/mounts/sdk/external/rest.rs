@@ -8,7 +8,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use super::json_api::error_text;
-use super::{Backoff, Connector, ExternalError, ExternalRequest, ExternalResponse, RetryAfter, TlsTrust, call_once};
+use super::{Connector, ExternalError, ExternalRequest, ExternalResponse, RetryAfter, RetryPolicy, TlsTrust, call_once};
 use crate::EngineError;
 
 /// Retries of [`retry`], which take 20 to 25 seconds.
@@ -136,5 +136,5 @@ pub async fn retry<T, F: Future<Output = Result<T, RestError>>>(
     is_transient: impl Fn(&RestError) -> bool,
     attempt: impl Fn() -> F,
 ) -> Result<T, RestError> {
-    Backoff::new(RETRIES).retry(is_transient, attempt).await
+    RetryPolicy::new(RETRIES).retry(is_transient, attempt).await
 }

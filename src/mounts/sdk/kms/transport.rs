@@ -9,7 +9,7 @@ use super::KeyError;
 use crate::external::credentials::{CredentialCache, CredentialSource};
 use crate::external::json_api::bearer;
 use crate::external::rest::RestError;
-use crate::external::{Backoff, Connector, ExternalError, ExternalRequest, TlsTrust, call_once};
+use crate::external::{Connector, ExternalError, ExternalRequest, RetryPolicy, TlsTrust, call_once};
 use coffer_types::{Secret, Timestamp};
 
 const RETRIES: u32 = 3;
@@ -75,7 +75,7 @@ pub(super) async fn send<S: CredentialSource>(
             _ => Err(RestError::of(url, &response)),
         }
     };
-    let result = Backoff::new(RETRIES).retry_within(request.patience, may_retry, attempt).await;
+    let result = RetryPolicy::new(RETRIES).retry_within(request.patience, may_retry, attempt).await;
     if result.as_ref().is_err_and(rejects_credentials) {
         credentials.invalidate();
     }

@@ -3,6 +3,8 @@
 //! A rotation has two transactions. The first stores the engine's external task in the job, and the second runs it. The job is replicated
 //! with its mount, so a promoted secondary completes a rotation that the former primary has started.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -10,13 +12,11 @@ use super::account::check_exclusive;
 use super::initial::Fingerprint;
 use crate::toolkit::Schedule;
 use crate::{AlarmClock, BarrierError, Engine, EngineError, ExternalTask, FieldData, Mount, Page, Storage};
-use coffer_types::{Timestamp, Ttl, object};
+use coffer_types::{Backoff, Timestamp, Ttl, object};
 
 pub(super) const JOBS: &str = "root-rotation/job/";
 pub(super) const QUEUE: &str = "root-rotation/due/";
-/// Delay in seconds before the first retry. Doubles after each failure, up to [`RETRY_DELAY_MAX`].
-const RETRY_DELAY: u64 = 10;
-const RETRY_DELAY_MAX: u64 = 600;
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(600));
 
 /// Times are in seconds since the epoch.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -237,7 +237,7 @@ pub fn record_failure(
     // A commit with an unknown outcome may have completed the rotation.
     if job.due <= now.secs() {
         job.task.take_if(|_| matches!(error, EngineError::Invalid(_) | EngineError::RolledBack(_)));
-        job.due = now.secs() + (RETRY_DELAY << job.failures.min(16)).min(RETRY_DELAY_MAX);
+        job.due = now.secs() + RETRY_BACKOFF.delay(job.failures).as_secs();
         (job.failures, job.error) = (job.failures.saturating_add(1), Some(error.to_string()));
     }
     job.store(storage, path);

@@ -16,12 +16,12 @@ use super::NO_RESPONSE;
 use super::connection::{Lane, SiteConnection, SiteDialer};
 use super::round_trip::RoundTripEstimator;
 use coffer_crypto::cert::PeerCredentials;
+use coffer_types::Backoff;
 
 pub(super) const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// A connection to a node that is not active is replaced at this age: behind a load balancer, the next one may reach another node.
-const REDIAL_INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// Exponential back-off while the site has no active node. On a thin line, the handshakes would delay the votes of a failover.
-const REDIAL_INTERVAL_MAX: Duration = Duration::from_secs(9);
+/// The age grows while the site has no active node. On a thin line, the handshakes would delay the votes of a failover.
+const REDIAL_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(9)).with_factor(3.0);
 
 /// One of the concurrent connections to an address.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,7 +36,8 @@ pub(super) struct Node {
     pub slot: Slot,
     pub connection: Arc<dyn SiteConnection>,
     connected_at: Instant,
-    redial_interval: Duration,
+    /// Number of consecutive connections that this one replaces.
+    redials: u32,
 }
 
 impl Node {
@@ -45,13 +46,13 @@ impl Node {
     }
 
     fn is_reusable(&self) -> bool {
-        !self.connection.is_closed() && self.connected_at.elapsed() < self.redial_interval
+        !self.connection.is_closed() && self.connected_at.elapsed() < REDIAL_BACKOFF.delay(self.redials)
     }
 
     /// Begins again after a broken connection, or after a pause between searches.
-    fn next_redial_interval(&self) -> Duration {
-        let is_consecutive = !self.connection.is_closed() && self.connected_at.elapsed() < self.redial_interval * 2;
-        if is_consecutive { (self.redial_interval * 3).min(REDIAL_INTERVAL_MAX) } else { REDIAL_INTERVAL_MIN }
+    fn next_redials(&self) -> u32 {
+        let is_consecutive = !self.connection.is_closed() && self.connected_at.elapsed() < REDIAL_BACKOFF.delay(self.redials) * 2;
+        if is_consecutive { self.redials.saturating_add(1) } else { 0 }
     }
 }
 
@@ -139,18 +140,18 @@ impl Route {
     /// Returns the connection of `slot`. Concurrent callers share one dial.
     pub fn connect(&self, slot: &Slot) -> Dial {
         let mut state = self.state.lock();
-        let redial_interval = match state.dials.get(slot).map(|dial| (dial, dial.peek())) {
+        let redials = match state.dials.get(slot).map(|dial| (dial, dial.peek())) {
             Some((pending, None)) => return pending.clone(),
             Some((dial, Some(Ok(node)))) if node.is_reusable() => return dial.clone(),
-            Some((_, Some(Ok(node)))) => node.next_redial_interval(),
-            Some((_, Some(Err(_)))) | None => REDIAL_INTERVAL_MIN,
+            Some((_, Some(Ok(node)))) => node.next_redials(),
+            Some((_, Some(Err(_)))) | None => 0,
         };
-        let dial = self.dial(slot.clone(), redial_interval);
+        let dial = self.dial(slot.clone(), redials);
         state.dials.insert(slot.clone(), dial.clone());
         dial
     }
 
-    fn dial(&self, slot: Slot, redial_interval: Duration) -> Dial {
+    fn dial(&self, slot: Slot, redials: u32) -> Dial {
         let dialer = self.dialer.clone();
         let identity = self.identity.clone();
         let estimator = self.estimator.clone();
@@ -159,7 +160,7 @@ impl Route {
             let began = Instant::now();
             let connection = timeout(DIAL_TIMEOUT, dialer.dial(&slot.addr, &identity, lane)).await.map_err(|_| NO_RESPONSE)??;
             estimator.lock().record(began.elapsed() / 2);
-            Ok(Node { slot, connection, connected_at: Instant::now(), redial_interval })
+            Ok(Node { slot, connection, connected_at: Instant::now(), redials })
         };
         let dial = dialing.boxed().shared();
         tokio::spawn(dial.clone().map(drop));

@@ -11,16 +11,17 @@ use super::session::ApplySession;
 use crate::status::ChannelState;
 use crate::{ActiveServices, Shared, StreamDeps};
 use coffer_state_machine::{ApplyOutcome, Batch, Command};
+use coffer_types::Backoff;
 use coffer_types::limits::FAILOVER_WAIT_MAX;
 
-/// Retry delay while another node of the primary may be taking over. After [`FAILOVER_WAIT_MAX`], the delay doubles up to [`PAUSE_MAX`]. It
-/// must stay short: a primary that returns after an outage accepts no shared writes before its secondaries have connected.
-const PAUSE_FIRST: Duration = Duration::from_millis(250);
+/// Delays of reconnects. They grow only after [`FAILOVER_WAIT_MAX`], because until then another node of the primary may be taking over.
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), PAUSE_MAX);
+/// Must stay short: a primary that returns after an outage accepts no shared writes before its secondaries have connected.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// Follows the primary until `stop`.
 pub(crate) async fn follow(shared: &Shared, services: &ActiveServices, stop: &CancellationToken) {
-    let mut pause = PAUSE_FIRST;
+    let mut backoff = RETRY_BACKOFF;
     let mut lost: Option<Instant> = None;
     loop {
         let clock = &shared.parts.clock;
@@ -62,13 +63,15 @@ pub(crate) async fn follow(shared: &Shared, services: &ActiveServices, stop: &Ca
                     why = run => why,
                 };
                 if following.streamed {
-                    (pause, lost) = (PAUSE_FIRST, None);
+                    backoff.reset();
+                    lost = None;
                 }
                 why
             }
         };
         let is_new = lost.is_none();
         let may_be_failover = lost.get_or_insert_with(Instant::now).elapsed() < FAILOVER_WAIT_MAX;
+        let pause = if may_be_failover { backoff.peek() } else { backoff.next_delay() };
         if is_new || !may_be_failover {
             tracing::warn!(why, pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX), "lost the link to the primary");
         } else {
@@ -79,9 +82,6 @@ pub(crate) async fn follow(shared: &Shared, services: &ActiveServices, stop: &Ca
         tokio::select! {
             () = stop.cancelled() => return,
             () = tokio::time::sleep(pause) => {}
-        }
-        if !may_be_failover {
-            pause = (pause * 2).min(PAUSE_MAX);
         }
     }
 }

@@ -29,7 +29,7 @@ use crate::network::contact::RoundTrips;
 use crate::network::transport::{RaftRpc, Transport};
 use crate::network::wire::{decode, encode};
 use crate::types::{MemberInfo, Types};
-use coffer_types::NodeId;
+use coffer_types::{Backoff, NodeId};
 
 /// Number of heartbeats between two checks of a leader.
 const CHECK_BEATS: u32 = 5;
@@ -165,14 +165,15 @@ impl LatencyMonitor {
 
     /// Watches the round trips while this node leads, and publishes a transfer target if another node is much faster.
     pub async fn watch(self: Arc<Self>, lines: RoundTrips, transfer_target: watch::Sender<Option<NodeId>>) {
-        let (mut bad_looks, mut pause) = (0, PAUSE_BEATS);
+        let (mut bad_looks, mut backoff) = (0, Backoff::new(self.beat * PAUSE_BEATS, self.beat * PAUSE_BEATS_MAX));
         loop {
             let began = Instant::now();
             sleep(self.beat * CHECK_BEATS).await;
             let is_busy = self.is_late(began, self.beat * CHECK_BEATS);
             let (others, is_leader) = self.others();
             if !is_leader {
-                (bad_looks, pause) = (0, PAUSE_BEATS);
+                bad_looks = 0;
+                backoff.reset();
                 metrics::reaches_majority(None);
                 continue;
             }
@@ -218,8 +219,7 @@ impl LatencyMonitor {
                 sleep(self.beat * PAUSE_BEATS).await;
                 continue;
             }
-            sleep(self.beat * pause).await;
-            pause = (pause * 2).min(PAUSE_BEATS_MAX);
+            sleep(backoff.next_delay()).await;
         }
     }
 }

@@ -14,23 +14,19 @@ use super::WrappedUnsealKey;
 use crate::node::seal::metrics::AUTO_UNSEAL_FAILING;
 use crate::node::seal::stored::UnsealKey;
 use crate::node::seal::{Seal, SealError};
+use coffer_types::Backoff;
 
-/// First and longest delay after a failed attempt.
-const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+/// Delays after failed attempts.
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 /// How often an unsealed node checks that it could unseal itself.
 const CHECK_EVERY: Duration = Duration::from_secs(600);
-
-/// Returns the delay after another failure.
-fn longer(pause: Duration) -> Duration {
-    (pause * 2).min(PAUSE.1)
-}
 
 impl Seal {
     /// Runs until `shutdown`.
     pub async fn keep_unsealed(self: Arc<Self>, shutdown: CancellationToken) {
         let mut changes = self.changes();
         let mut node_state = self.node_state.get().cloned();
-        let (mut pause, mut check_at) = (PAUSE.0, Instant::now());
+        let (mut backoff, mut check_at) = (RETRY_BACKOFF, Instant::now());
         let mut was_checked_as_leader = false;
         loop {
             changes.borrow_and_update();
@@ -44,7 +40,7 @@ impl Seal {
             let next = match done {
                 Ok(()) => {
                     self.note_trouble(None);
-                    pause = PAUSE.0;
+                    backoff.reset();
                     if is_due && !was_sealed {
                         (check_at, was_checked_as_leader) = (Instant::now() + CHECK_EVERY, leads);
                     }
@@ -52,6 +48,7 @@ impl Seal {
                     if was_sealed { CHECK_EVERY } else { check_at.saturating_duration_since(Instant::now()) }
                 }
                 Err(reason) => {
+                    let pause = backoff.next_delay();
                     tracing::error!(
                         seal = self.seals.current.kind(),
                         name = self.seals.current.name(),
@@ -62,9 +59,7 @@ impl Seal {
                     );
                     self.note_trouble(Some(reason));
                     check_at = Instant::now();
-                    let again = pause;
-                    pause = longer(pause);
-                    again
+                    pause
                 }
             };
             tokio::select! {
@@ -175,8 +170,7 @@ mod tests {
 
     #[test]
     fn pauses_grow_up_to_a_minute() {
-        let pauses: Vec<u64> =
-            std::iter::successors(Some(PAUSE.0), |pause| Some(longer(*pause))).take(8).map(|pause| pause.as_secs()).collect();
+        let pauses: Vec<u64> = (0..8).map(|step| RETRY_BACKOFF.delay(step).as_secs()).collect();
         assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 60, 60]);
     }
 }

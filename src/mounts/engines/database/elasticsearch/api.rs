@@ -12,7 +12,7 @@ use super::super::plugin::DatabaseError;
 use coffer_sdk::base64;
 use coffer_sdk::external::json_api::secret_header;
 use coffer_sdk::external::rest::{self, RestError};
-use coffer_sdk::external::{Backoff, Connector, TlsTrust};
+use coffer_sdk::external::{Connector, RetryPolicy, TlsTrust};
 use coffer_types::Secret;
 
 pub(super) struct SecurityApi {
@@ -65,7 +65,7 @@ impl SecurityApi {
         for credentials in &self.credentials {
             let headers = vec![secret_header(AUTHORIZATION, "the password", credentials.expose())?];
             let attempt = || rest::send(self.connector.as_ref(), (method.clone(), &url), headers.clone(), body, &self.trust);
-            result = Backoff::new(2).retry(RestError::is_overloaded, attempt).await;
+            result = RetryPolicy::new(2).retry(RestError::is_overloaded, attempt).await;
             // After a rejected password, the other one may be valid.
             if !result.as_ref().is_err_and(|error| error.is(401)) {
                 break;

@@ -18,7 +18,7 @@ use postgres_protocol::password::scram_sha_256;
 use super::plugin::{DatabaseError, NewUser, Plugin, Product, with_timeout};
 use super::pool::{self, Limits, Pool};
 use super::statement::{self, or_default};
-use coffer_sdk::external::Backoff;
+use coffer_sdk::external::RetryPolicy;
 use coffer_types::Timestamp;
 use session::Session;
 use settings::Settings;
@@ -38,7 +38,8 @@ pub(super) static PRODUCTS: [Product; 1] = [Product {
 const SET_PASSWORD: &str = r#"ALTER ROLE "{{name}}" WITH PASSWORD '{{password}}'"#;
 const SET_EXPIRATION: &str = r#"ALTER ROLE "{{name}}" VALID UNTIL '{{expiration}}'"#;
 
-const CONFLICT_BACKOFF: Backoff = Backoff { retries: 12, first_delay: Duration::from_millis(10), max_delay: Duration::from_millis(250) };
+const CONFLICT_RETRIES: RetryPolicy =
+    RetryPolicy { retries: 12, first_delay: Duration::from_millis(10), max_delay: Duration::from_millis(250) };
 
 struct Postgres(Pool<Session>);
 
@@ -98,7 +99,7 @@ async fn user_exists(transaction: &Transaction<'_>, username: &str) -> Result<bo
 /// table, and all sites share the server.
 async fn retry_conflicts<T, F: Future<Output = Result<T, DatabaseError>>>(attempt: impl Fn() -> F) -> Result<T, DatabaseError> {
     let is_conflict = |error: &DatabaseError| matches!(error, DatabaseError::Refused(text) if text.contains("tuple concurrently"));
-    CONFLICT_BACKOFF.retry(is_conflict, attempt).await
+    CONFLICT_RETRIES.retry(is_conflict, attempt).await
 }
 
 #[async_trait]

@@ -10,7 +10,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 pub(crate) use service::request_target;
 pub use service::{AwsService, USE_FIPS, default_endpoint, endpoint_in};
 
-use super::{Backoff, Connector, ExternalRequest, RetryAfter, TlsTrust, xml};
+use super::{Connector, ExternalRequest, RetryAfter, RetryPolicy, TlsTrust, xml};
 use crate::EngineError;
 use coffer_crypto::aws_signature::{AwsSigner, amz_date};
 use coffer_types::Timestamp;
@@ -68,7 +68,7 @@ impl AwsRequest {
             ..ExternalRequest::default()
         };
         let is_busy = |error: &AwsError| matches!(error, AwsError::Busy(..));
-        Backoff::new(RETRIES).retry(is_busy, || exchange(connector, service, self.action, request.clone())).await
+        RetryPolicy::new(RETRIES).retry(is_busy, || exchange(connector, service, self.action, request.clone())).await
     }
 
     /// Adds tags.
@@ -211,8 +211,8 @@ impl AwsClient<'_> {
     /// # Errors
     /// If AWS refuses the request, or the last retry fails.
     pub async fn send(&self, service: &AwsService, request: AwsRequest) -> Result<AwsResponse, AwsError> {
-        let (body, backoff) = (request.form(service.version), Backoff::new(retries(self.max_retries)));
-        backoff.retry(AwsError::is_transient, || self.try_once(service, request.action, &body)).await
+        let (body, policy) = (request.form(service.version), RetryPolicy::new(retries(self.max_retries)));
+        policy.retry(AwsError::is_transient, || self.try_once(service, request.action, &body)).await
     }
 
     async fn try_once(&self, service: &AwsService, action: &'static str, body: &str) -> Result<AwsResponse, AwsError> {

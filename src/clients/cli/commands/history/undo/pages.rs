@@ -12,10 +12,10 @@ use crate::commands::jobs::{bar, is_active};
 use crate::failure::Failure;
 use crate::fields::text;
 use crate::progress::with_line;
+use coffer_types::Backoff;
 use coffer_types::undo::{LOCAL_PATH, SHARED_PATH, UNCHANGED, UndoPager};
 
-const POLL_INTERVAL_MIN: Duration = Duration::from_millis(10);
-const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
+const POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 
 /// The end of a job that was not interrupted.
 pub(super) enum JobEnd {
@@ -68,15 +68,14 @@ fn wait_for_page(client: &Client, id: &str, number: u64) -> Result<Value, CallEr
     let read = || client.data(ApiCall::get(format!("{SHARED_PATH}/{id}")).with("page", &number.to_string()));
     let line = Mutex::new(String::new());
     let poll = || {
-        let mut interval = POLL_INTERVAL_MIN;
+        let mut backoff = POLL_BACKOFF;
         loop {
             let job = read()?;
             if !job["page"].is_null() || !is_active(&job) {
                 return Ok(job);
             }
             *line.lock() = format!("job {id} {}", bar(&job));
-            std::thread::sleep(interval);
-            interval = interval.saturating_mul(2).min(POLL_INTERVAL_MAX);
+            std::thread::sleep(backoff.next_delay());
         }
     };
     with_line(|_| line.lock().clone(), poll)

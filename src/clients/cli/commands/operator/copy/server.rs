@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::Duration;
 
+use backon::BlockingRetryable;
 use serde_json::{Map, Value};
 
 use super::super::migrate::verify::secret_text;
@@ -14,10 +15,9 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::fields::{text, texts};
 use crate::route::encode_path;
+use coffer_types::Backoff;
 
-/// First and longest pause before a request is repeated.
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
 /// Total time that one request waits for a busy server.
 const WAIT_MAX: Duration = Duration::from_secs(600);
 /// Errors that stand for a missing object: a revocation list of `cert`, a setting of SSH or Consul, or an issuer or key of PKI.
@@ -204,15 +204,7 @@ fn patiently<T>(send: impl Fn() -> Result<T, CallError>) -> Result<T, CallError>
         Some(400) => reason(error).to_lowercase().contains("from non-versioned to versioned"),
         status => status == Some(429),
     };
-    let (mut pause, mut waited) = (PAUSE_MIN, Duration::ZERO);
-    loop {
-        match send() {
-            Err(error) if is_busy(&error) && waited < WAIT_MAX => thread::sleep(pause),
-            result => return result,
-        }
-        waited += pause;
-        pause = (pause * 2).min(PAUSE_MAX);
-    }
+    send.retry(BACKOFF.builder().with_total_delay(Some(WAIT_MAX))).sleep(thread::sleep).when(is_busy).call()
 }
 
 /// Returns those of the fields `names` that exist.

@@ -24,7 +24,7 @@ use crate::failure::{Failure, Outcome};
 use crate::invocation::{Invocation, members_of};
 use crate::output::table;
 use crate::progress::{Operation, with_progress};
-use rate_limit::Backoff;
+use rate_limit::RateLimitWaiter;
 use servers::{Findings, Servers};
 
 /// Settings of a mount that both servers return.
@@ -49,7 +49,7 @@ pub(super) fn verify(run: &mut Invocation) -> Outcome {
     let old = new.at_address("source", &source)?;
     let findings = Findings::default();
     let wait = run.parsed.time("rate-limit-wait").map_or(rate_limit::DEFAULT_WAIT, |wait| Duration::from_secs(wait.0));
-    let servers = Servers { old, new, namespace: String::new(), sample_size, findings: &findings, backoff: &Backoff::new(wait) };
+    let servers = Servers { old, new, namespace: String::new(), sample_size, findings: &findings, waiter: &RateLimitWaiter::new(wait) };
     let operation = Operation { name: "compared", unit: "objects", total: None };
     with_progress(&operation, || findings.compared.load(Ordering::Relaxed), || compare_all(&servers))?;
     print(run, &findings);
@@ -89,7 +89,7 @@ fn compare_namespace(servers: &Servers) -> Result<(), Failure> {
                 servers.findings.opaque_mounts.lock().insert(format!("{}{full_path}", servers.namespace));
                 continue;
             }
-            servers.backoff.begin_mount();
+            servers.waiter.begin_mount();
             let compared = match kind {
                 "kv" | "generic" => kv::compare_mount(servers, &full_path, mount["options"]["version"] == "2"),
                 "transit" => transit::compare_mount(servers, &full_path),
@@ -111,7 +111,7 @@ fn compare_namespace(servers: &Servers) -> Result<(), Failure> {
 /// Returns the mounts of a table by path, with the settings that are compared.
 fn mounts(servers: &Servers, client: &crate::client::Client, table: &str) -> Result<Map<String, Value>, Failure> {
     let envelope =
-        servers.backoff.retry(|| client.envelope(&ApiCall::get(table))).map_err(|error| error.during(&format!("Error reading {table}")))?;
+        servers.waiter.retry(|| client.envelope(&ApiCall::get(table))).map_err(|error| error.during(&format!("Error reading {table}")))?;
     let mut mounts = members_of(&envelope.unwrap_or_default());
     mounts.retain(|path, mount| path.ends_with('/') && mount.is_object());
     for mount in mounts.values_mut().filter_map(Value::as_object_mut) {

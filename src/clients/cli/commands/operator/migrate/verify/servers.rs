@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
 
-use super::rate_limit::Backoff;
+use super::rate_limit::RateLimitWaiter;
 use super::values::different_fields;
 use crate::call::ApiCall;
 use crate::call_error::CallError;
@@ -52,7 +52,7 @@ pub(super) struct Servers<'f> {
     /// Number of secrets in each mount whose data is compared. `None`: all.
     pub(super) sample_size: Option<usize>,
     pub(super) findings: &'f Findings,
-    pub(super) backoff: &'f Backoff,
+    pub(super) waiter: &'f RateLimitWaiter,
 }
 
 /// Result of a read: the data, `None` if there is none, or the reason why it can't be read.
@@ -180,7 +180,7 @@ impl Servers<'_> {
 
     /// Returns the data of the envelope that `request` receives. A server that is sealed or keeps limiting requests is an error.
     pub(super) fn read_with(&self, request: impl Fn() -> Result<Option<Map<String, Value>>, CallError>) -> Result<ReadResult, Failure> {
-        match self.backoff.retry(request) {
+        match self.waiter.retry(request) {
             Ok(envelope) => Ok(Ok(envelope.map(|envelope| Value::Object(members_of(&envelope))))),
             Err(error @ CallError::Refused { status, .. }) if !matches!(status, 429 | 502..=504) => Ok(Err(reason(&error))),
             Err(error) => Err(error.during("Error comparing the servers")),
@@ -188,7 +188,7 @@ impl Servers<'_> {
     }
 
     fn names(&self, client: &Client, path: &str) -> Result<BTreeSet<String>, Failure> {
-        match self.backoff.retry(|| client.find(&ApiCall::list(path))) {
+        match self.waiter.retry(|| client.find(&ApiCall::list(path))) {
             Ok(envelope) => {
                 let names = envelope.as_ref().and_then(keys_of).unwrap_or_default();
                 // Settings are named after headers.
