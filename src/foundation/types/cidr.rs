@@ -3,12 +3,11 @@
 use std::net::IpAddr;
 use std::str::FromStr;
 
+use ipnet::IpNet;
+
 /// A network, or a single address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cidr {
-    network: IpAddr,
-    bits: u8,
-}
+pub struct Cidr(IpNet);
 
 /// Text that isn't a network.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -21,40 +20,34 @@ impl FromStr for Cidr {
     fn from_str(text: &str) -> Result<Self, CidrError> {
         let read = || {
             let (network, bits) = text.split_once('/').map_or((text, None), |(network, bits)| (network, Some(bits)));
+            // The parser of `ipnet` rejects lengths such as `/008`, which stored networks may have.
             let network: IpAddr = network.parse().ok()?;
-            let all = if network.is_ipv4() { 32 } else { 128 };
-            let bits = bits.map_or(Some(all), |bits| bits.parse().ok())?;
-            (bits <= all).then_some(Self { network, bits })
+            match bits {
+                Some(bits) => IpNet::new(network, bits.parse().ok()?).ok(),
+                None => Some(network.into()),
+            }
         };
-        read().ok_or_else(|| CidrError(text.chars().take(64).collect()))
+        read().map(Self).ok_or_else(|| CidrError(text.chars().take(64).collect()))
     }
 }
 
 impl Cidr {
     /// Reports whether the network contains `address`. IPv4 addresses mapped into IPv6 are IPv4 addresses.
     pub fn contains(self, address: IpAddr) -> bool {
-        let (network, address, all) = match (self.network, address.to_canonical()) {
-            (IpAddr::V4(network), IpAddr::V4(address)) => (u128::from(network.to_bits()), u128::from(address.to_bits()), 32),
-            (IpAddr::V6(network), IpAddr::V6(address)) => (network.to_bits(), address.to_bits(), 128),
-            _ => return false,
-        };
-        let first = |bits: u128| bits.checked_shr(all - u32::from(self.bits)).unwrap_or(0);
-        first(network) == first(address)
+        self.0.contains(&address.to_canonical())
     }
 
     /// Returns the first address followed by the network mask, both in network byte order.
     pub fn address_and_mask(self) -> Vec<u8> {
-        let address = match self.network {
-            IpAddr::V4(address) => address.octets().to_vec(),
-            IpAddr::V6(address) => address.octets().to_vec(),
-        };
-        let mask = u128::MAX.checked_shl(128 - u32::from(self.bits)).unwrap_or(0).to_be_bytes();
-        address.iter().zip(mask).map(|(byte, mask)| byte & mask).chain(mask.into_iter().take(address.len())).collect()
+        match self.0 {
+            IpNet::V4(net) => [net.network().octets(), net.netmask().octets()].concat(),
+            IpNet::V6(net) => [net.network().octets(), net.netmask().octets()].concat(),
+        }
     }
 
     /// Reports whether the network contains all of `inner`.
     pub fn holds(self, inner: Self) -> bool {
-        self.bits <= inner.bits && self.contains(inner.network)
+        self.0.prefix_len() <= inner.0.prefix_len() && self.contains(inner.0.addr())
     }
 
     /// Reports whether one of `networks` contains `address`. An empty list admits every address; an unknown address is in no network.
@@ -77,6 +70,7 @@ mod tests {
     fn a_network_contains_its_addresses() {
         check("10.0.0.0/8", "10.1.2.3", true);
         check("10.0.0.0/8", "11.1.2.3", false);
+        check("10.0.0.0/008", "10.1.2.3", true);
         check("10.0.0.5", "10.0.0.5", true);
         check("10.0.0.5", "10.0.0.6", false);
         check("0.0.0.0/0", "10.0.0.6", true);
@@ -87,5 +81,14 @@ mod tests {
         for text in ["nonsense", "10.0.0.0/x", "10.0.0.0/33", "::/129", "10.0.0.0/", ""] {
             assert!(text.parse::<Cidr>().is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn host_bits_are_ignored() {
+        let cidr = |text: &str| text.parse::<Cidr>().unwrap();
+        check("10.1.2.3/8", "10.0.0.0", true);
+        assert_eq!(cidr("10.1.130.3/17").address_and_mask(), [10, 1, 128, 0, 255, 255, 128, 0]);
+        assert_eq!(cidr("::1/0").address_and_mask(), [0; 32]);
+        assert!(cidr("10.1.2.3/8").holds(cidr("10.0.0.0/9")) && !cidr("10.0.0.0/9").holds(cidr("10.1.2.3/8")));
     }
 }
