@@ -56,7 +56,6 @@ use access::token::{TokenSpec, TokenStore};
 use api::{CoreEndpoints, UnauthenticatedAccessSwitch};
 use audit::{AuditTable, AuditTrials};
 use base::{ActiveNodeService, SealedError};
-use coffer_audit::AuditHealth;
 use coffer_barrier::Txn;
 use coffer_pool::Slot;
 use coffer_sdk::{EngineError, Request, Route};
@@ -234,10 +233,6 @@ impl Core {
     /// Reopens the files of audit devices after a log rotation.
     pub async fn reopen_audit(&self) {
         self.audit.reopen().await;
-    }
-    /// Returns the health of the audit devices.
-    pub fn audit_health(&self) -> AuditHealth {
-        self.audit.health()
     }
     /// Returns the service that has nodes try an audit device.
     pub fn audit_trials(&self) -> &AuditTrials {

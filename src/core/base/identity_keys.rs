@@ -101,10 +101,6 @@ pub fn group_alias_ids(namespace: &NamespaceId) -> KeyPrefix {
 pub fn group_alias_name(namespace: &NamespaceId, accessor: &str, name: &str) -> RowKey {
     row_in(Scope::Shared, namespace, &["identity/group-alias-name/", accessor, "/", name])
 }
-/// All groups with an alias of an auth method.
-pub fn group_alias_names(namespace: &NamespaceId, accessor: &str) -> KeyPrefix {
-    rows_in(Scope::Shared, namespace, &["identity/group-alias-name/", accessor, "/"].concat())
-}
 /// Index by group: an entity is a direct member.
 pub fn member(group: &str, entity: &str) -> RowKey {
     RowKey::new(Scope::Shared, format!("{}{entity}", members(group).path))

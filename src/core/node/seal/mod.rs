@@ -75,9 +75,6 @@ use coffer_raft::Member;
 use collector::Collector;
 use join::{JoinClient, JoinTarget, PendingJoin};
 
-/// Error of `sys/seal` on a standby, with status 500: the call seals the active node, and is never forwarded.
-pub const SEAL_ON_STANDBY: &str = "vault cannot seal when in standby mode; please restart instead";
-
 /// How long an unseal waits until the node is active, or has an active node.
 const SETTLE_MAX: Duration = Duration::from_secs(5);
 
