@@ -10,8 +10,6 @@ export RUST_TEST_THREADS ?= $(shell echo $$((3 * $$(nproc))))
 # Builds with fault injection share the compiled dependencies, but don't replace the program that users and tests run.
 WITH_FAULTS := CARGO_BUILD_BUILD_DIR=$(CARGO_TARGET_DIR) CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/faults
 OPTIMIZED := $(if $(FAST),--config tests/sim/fast.toml)
-# The variables that `cargo clippy -- -D warnings` sets. With them, `cargo doc` reuses the crates that `make lint` has checked.
-LIKE_CLIPPY = RUSTC_WORKSPACE_WRAPPER=$$(rustc --print sysroot)/bin/clippy-driver CLIPPY_ARGS=-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__
 LINTED := --workspace --exclude coffer-fuzz --all-features
 ARGS ?=
 # Incremental compilation makes a first build a fifth slower. `make quick` turns it on, and later builds keep using its state.
@@ -51,7 +49,7 @@ fmt: ## Format the code
 	cargo fmt --all
 
 check: lint ## Check the format, lints, docs, licences, advisories and project rules
-	$(LIKE_CLIPPY) RUSTDOCFLAGS="-D warnings" cargo doc $(LINTED) --no-deps --document-private-items --quiet
+	RUSTDOCFLAGS="-D warnings" cargo doc $(LINTED) --no-deps --document-private-items --quiet
 	@scripts/licences.sh
 	cargo test --quiet --test tidy
 
