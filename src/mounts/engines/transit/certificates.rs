@@ -54,9 +54,8 @@ pub(super) fn set_certificate(call: &Call<'_>, storage: &mut Storage<'_>) -> Res
     version.certificate_chain = chain.iter().map(|one| Ok(base64::encode(&one.to_der()?))).collect::<Result<_, EngineError>>()?;
     transit_key::put_version(storage, name, number, &version);
     transit_key::save(storage, name, Some(&ring), &ring);
-    // Vault's name has a hyphen, and that of earlier releases an underscore.
-    let pem = version.chain_pem();
-    Ok(Reply::json(json!({ "name": name, "type": key_type.name(), "certificate-chain": pem, "certificate_chain": pem })))
+    // As in Vault, the name of the field has a hyphen.
+    Ok(Reply::json(json!({ "name": name, "type": key_type.name(), "certificate-chain": version.chain_pem() })))
 }
 
 fn unknown(name: &str) -> EngineError {

@@ -24,7 +24,7 @@ async fn a_key_gets_a_certificate_without_being_exported() {
 
         let chain = [openssl.read("k.pem"), openssl.read("root.pem")].concat();
         let set = write(&mut harness, "keys/k/set-certificate", json!({ "certificate_chain": chain })).await;
-        assert_eq!(set["certificate_chain"], chain.trim_end());
+        assert_eq!((&set["certificate-chain"], set.get("certificate_chain")), (&json!(chain.trim_end()), None));
         write(&mut harness, "keys/k/rotate", json!({})).await;
         let backup = harness.data(Read, "backup/k", Value::Null).await;
         harness.call(Operation::Update, "restore/copy", backup).await.unwrap();
