@@ -34,7 +34,9 @@ pub struct Lease {
     pub mount_accessor: String,
     /// Key of the token that the lease belongs to: revoking the token revokes the lease.
     pub token_key: String,
-    /// Id and epoch of that token's entity. Leases of earlier releases lack them.
+    /// Id and epoch of that token's entity.
+    ///
+    /// Stored by 0.1.0: `None` in every lease. Then only the token names the entity.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub entity: Option<(String, u64)>,
     /// Issue time, in milliseconds since the epoch.

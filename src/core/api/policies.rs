@@ -86,8 +86,9 @@ fn name_of<'a>(call: &Call<'a>) -> Result<(&'a str, String), EngineError> {
     if name.is_empty() { Err(EngineError::invalid("a policy's name cannot be blank")) } else { Ok((sent, name)) }
 }
 
-/// Returns the name of an existing policy. Earlier versions stored surrounding blanks; such a policy can't be assigned to tokens, but can
-/// be read and deleted.
+/// Returns the name of an existing policy.
+///
+/// Stored by 0.1.0: names with surrounding blanks. Such a policy can't be assigned to tokens, but can be read and deleted.
 fn name_of_stored(call: &Call<'_>, txn: &mut Txn) -> Result<String, EngineError> {
     let (sent, name) = name_of(call)?;
     let with_blanks = sent.to_lowercase();

@@ -77,6 +77,27 @@ async fn the_configuration_decides_whether_key_shares_need_a_token() {
 }
 
 #[tokio::test]
+async fn a_policy_with_blanks_around_its_name_is_read_and_deleted() {
+    let test = TestCore::new(&KINDS).await;
+    let text = |name: &str| json!(format!("path {name:?} {{ capabilities = [\"read\"] }}"));
+    for name in ["a", "b"] {
+        test.call(Operation::Update, &format!("sys/policies/acl/{name}"), json!({ "policy": text(name) })).await.unwrap();
+    }
+    let row = |name| crate::base::keys::policy(&NamespaceId::default(), name);
+    let copy = test.node.context.write(|txn| {
+        let policy = txn.get(&row("b"))?.unwrap();
+        txn.put(row(" a"), policy);
+        Ok(())
+    });
+    copy.await.unwrap();
+
+    let read = async || test.data(Operation::Read, "sys/policies/acl/ a", Value::Null).await["policy"].take();
+    assert_eq!(read().await, text("b"));
+    test.call(Operation::Delete, "sys/policies/acl/ a", Value::Null).await.unwrap();
+    assert_eq!(read().await, text("a"));
+}
+
+#[tokio::test]
 async fn mount_paths_do_not_overlap() {
     let test = TestCore::new(&KINDS).await;
     enable(&test, "sys/mounts/a/b", json!({ "type": "kv" })).await.unwrap();

@@ -12,7 +12,9 @@ pub(super) struct Window {
     /// See [`HistoryConfig::epoch`](super::HistoryConfig::epoch).
     pub epoch: Stamp,
     pub start: Stamp,
-    /// Since when all nodes record the objects that release 0.2.0 doesn't; `None` while a node of that release may lead.
+    /// Since when the history has objects of all phases.
+    ///
+    /// Stored by 0.2.0: `None`. That history lacks configurations, accounts and second factors.
     #[serde(default)]
     pub full_start: Option<Stamp>,
 }
@@ -21,7 +23,7 @@ pub(super) struct Window {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Omission {
     pub values_start: Stamp,
-    /// Release 0.2.0 moves a horizon without this row, which then doesn't apply.
+    /// Stored by 0.2.0: a horizon that has moved without this row, which then doesn't apply.
     pub horizon: Stamp,
 }
 
@@ -122,5 +124,17 @@ impl FormerValue {
             _ => FormerState::Unknown,
         };
         Some(Self { state, author: *author })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_omission_does_not_apply_at_another_horizon() {
+        let stored = Omission { values_start: Stamp(1), horizon: Stamp(5) };
+        assert_eq!(Omission::at(Stamp(5), Some(stored)), stored);
+        assert_eq!(Omission::at(Stamp(7), Some(stored)), Omission { values_start: Stamp(7), horizon: Stamp(7) });
     }
 }

@@ -46,7 +46,9 @@ pub enum Command {
         done: Option<Position>,
         /// The primary's commit time of the last record at `done`; zero if it is unknown.
         at: Timestamp,
-        /// The replication set of the sender; empty in older entries.
+        /// The replication set of the sender.
+        ///
+        /// Stored by 0.1.0: an empty name, which matches any set.
         set: SetId,
         /// The generation of the sender.
         generation: Generation,

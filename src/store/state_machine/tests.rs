@@ -251,6 +251,11 @@ fn a_repair_of_another_set_changes_nothing() {
 }
 
 #[test]
+fn a_repair_without_a_set_is_applied() {
+    check(&secondary(), nameless(repair(3, Scope::Shared, None)), Expected::Committed);
+}
+
+#[test]
 fn an_incomplete_repair_is_reported() {
     let mut state = State::with(secondary());
     let is_mixed = |state: &State| matches!(state.role, ReplicationRole::Secondary { sync: SyncState::Repairing, .. });
@@ -528,7 +533,7 @@ fn check_golden(name: &str, bytes: &[u8]) {
     assert_eq!(hex::encode(bytes), golden.trim(), "{name}");
 }
 
-/// The command as older versions encoded it.
+/// Stored by 0.1.0: a repair without the name of its set.
 fn nameless(mut command: Command) -> Command {
     if let Command::Repair { set, .. } = &mut command {
         *set = SetId::new("");

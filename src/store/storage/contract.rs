@@ -683,7 +683,7 @@ fn a_resynced_secondary_keeps_its_position_after_a_restart() {
 }
 
 #[test]
-fn dr_records_restart_after_a_version_that_retained_none() {
+fn dr_records_restart_after_a_position_without_a_record() {
     let (store, _folder) = on_disk();
     let mut driven = LoggedStore::new(&store);
     driven.run(Command::Dr(DrCommand::SetRole { role: primary(), performance: None, batch: Batch::default() }));

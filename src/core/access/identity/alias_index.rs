@@ -1,6 +1,6 @@
 //! Finds aliases by name. Names are case-insensitive, so the index has them in lower case.
 //!
-//! Earlier releases indexed some aliases as they were spelled: those of groups, of `auth/token`, and of a move from Vault. These match only
+//! Stored by 0.1.0: aliases of groups, of `auth/token`, and of a move from Vault, indexed as they were spelled. These match only
 //! that spelling until they are written again, so that an upgrade adds no user to a group.
 
 use super::rows::{AliasPlace, GroupRow};

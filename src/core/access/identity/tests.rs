@@ -137,7 +137,7 @@ async fn the_aliases_of_a_method_go_with_it() {
 }
 
 #[tokio::test]
-async fn aliases_of_earlier_releases_match_their_spelling_and_no_other() {
+async fn an_alias_that_is_indexed_as_spelled_matches_no_other_spelling() {
     let world = TokenFixture::new().await;
     let groups = |txn: &mut Txn| {
         for (id, alias) in [("ops", "Ops"), ("dev", "dev")] {

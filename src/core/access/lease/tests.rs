@@ -267,3 +267,15 @@ async fn a_held_cluster_revokes_no_leases_until_it_goes_live() {
     world.sweep().await;
     assert_eq!(world.mounts.revoked.lock().len(), 301);
 }
+
+#[tokio::test]
+async fn a_lease_without_an_entity_belongs_to_that_of_its_token() {
+    let world = TokenFixture::new().await;
+    let token = world.make(TokenSpec { entity_id: "ann".to_owned(), ttl: Ttl(1000), ..TokenSpec::default() }).await;
+    let id = lease(&world, &token, "db/creds/a", 100).await.id;
+    let mut txn = world.node.context.begin().unwrap();
+    let mut row: serde_json::Value = txn.get_json(&keys::lease(&id)).unwrap().unwrap();
+    assert_eq!(row["secret"].as_object_mut().unwrap().remove("entity"), Some(json!(["ann", 0])));
+    txn.put_json(keys::lease(&id), &row);
+    assert_eq!(world.leases.find_owners(&mut txn, &id).unwrap().unwrap().entity_id, "ann");
+}

@@ -23,7 +23,7 @@ pub(crate) struct PathRule {
     pub(super) constraints: Constraints,
     /// Coffer can't enforce `mfa_methods`, so the rule denies its path.
     has_mfa_methods: bool,
-    /// Earlier versions stored any `control_group`. Such a policy must load, so the rule denies its path.
+    /// Stored by 0.1.0: policies with an invalid `control_group`. Such a policy must load, so the rule denies its path.
     control_group_error: Option<String>,
 }
 

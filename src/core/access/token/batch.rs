@@ -87,7 +87,7 @@ fn open_envelope(wrapping_keys: impl Iterator<Item = AeadKey>, envelope: &[u8]) 
 /// Reports whether `parent` is the token that created `batch`, and not a later token with the same id.
 fn has_created(parent: &TokenEntry, batch: &TokenEntry) -> bool {
     if batch.parent_accessor.is_empty() {
-        // Batch tokens of earlier releases have only their creation time. Clocks of nodes differ, so it is compared only if ids can repeat.
+        // Stored by 0.1.0: batch tokens with only their creation time. Clocks of nodes differ, so it is compared only if ids can repeat.
         return !parent.has_custom_id || parent.issued_ms <= batch.issued_ms;
     }
     parent.accessor == batch.parent_accessor

@@ -12,7 +12,7 @@ use coffer_types::{NamespaceId, Timestamp, Ttl};
 
 /// Token entry, as stored at [`keys::token`], or inside a batch token.
 ///
-/// Every field has a default, so that older rows stay readable. Defaults are not stored, which keeps the row small.
+/// Every field has a default. Defaults are not stored, which keeps the row small.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TokenEntry {

@@ -62,7 +62,7 @@ impl TokenStore {
                 .ok_or_else(|| EngineError::invalid(format!("original token role {:?} could not be found, not renewing", entry.role)))?;
             entry.terms = match entry.own_terms {
                 Some(own) => own.within(role.terms()),
-                // Token of an older version, which didn't store the request's settings separately from the role's.
+                // Stored by 0.1.0: tokens whose own settings are merged with those of their role.
                 None => entry.terms.or(role.terms()),
             };
         }

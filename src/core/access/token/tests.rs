@@ -235,7 +235,7 @@ async fn renewing_without_an_increment_gives_what_the_token_was_made_with() {
 async fn a_token_with_the_id_of_a_revoked_one_does_not_revive_its_batch_tokens() {
     let world = TokenFixture::new().await;
     let (create, batch) = (json!({"id": "again"}), json!({"policies": ["a"], "type": "batch", "ttl": 60}));
-    // As earlier releases issue it, on a node whose clock is `lag_ms` behind.
+    // Issues the token again without its parent's accessor, on a node whose clock is `lag_ms` behind.
     let without_accessor = async |token: &Secret<String>, lag_ms: u64| {
         let entry = world.find(token).unwrap().entry;
         let entry = TokenEntry { parent_accessor: String::new(), issued_ms: entry.issued_ms - lag_ms, ..TokenEntry::clone(&entry) };
@@ -243,8 +243,8 @@ async fn a_token_with_the_id_of_a_revoked_one_does_not_revive_its_batch_tokens()
     };
     let parent = world.token(&world.root, "auth/token/create", create.clone()).await;
     let current = world.token(&parent, "auth/token/create", batch.clone()).await;
-    let released = without_accessor(&current, 0).await;
-    assert!(world.find(&released).is_some());
+    let by_time = without_accessor(&current, 0).await;
+    assert!(world.find(&by_time).is_some());
 
     for is_later in [false, true] {
         world.call(Some(&parent), Update, "auth/token/revoke-self", json!({})).await.unwrap();
@@ -252,7 +252,7 @@ async fn a_token_with_the_id_of_a_revoked_one_does_not_revive_its_batch_tokens()
         world.token(&world.root, "auth/token/create", create.clone()).await;
         assert!(world.find(&current).is_none());
     }
-    assert!(world.find(&released).is_none());
+    assert!(world.find(&by_time).is_none());
     assert!(world.find(&world.token(&parent, "auth/token/create", batch.clone()).await).is_some());
 
     let random = world.token(&world.root, "auth/token/create", json!({})).await;
@@ -371,9 +371,8 @@ async fn what_a_role_says_of_lives_counts_at_the_next_renewal() {
     }
 }
 
-/// An older version didn't store the request's settings separately from the role's.
 #[tokio::test]
-async fn a_token_of_before_follows_its_role() {
+async fn a_token_without_own_terms_follows_its_role() {
     let world = TokenFixture::new().await;
     let made = TokenSpec {
         role: "r".to_owned(),

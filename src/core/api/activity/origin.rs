@@ -34,7 +34,7 @@ impl Origins {
     pub(super) fn get(&self, mount: &str) -> Option<Origin> {
         let (id, suffix) = mount.split_once('.').map_or((mount, None), |(id, suffix)| (id, Some(NamespaceId::new(suffix))));
         let mounted = self.router.by_id(id);
-        // Rows of earlier releases have no suffix.
+        // Stored by 0.1.0: rows without a suffix in every namespace.
         let namespace_id = suffix.or_else(|| Some(mounted?.mount.namespace.id.clone())).unwrap_or_default();
         let namespace_path = match self.namespaces.by_id(&namespace_id) {
             Some(namespace) => namespace.path.starts_with(&self.own.path).then(|| namespace.path.clone())?,

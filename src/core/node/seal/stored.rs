@@ -23,7 +23,9 @@ pub struct SealConfig {
     pub secret_shares: u8,
     /// Number of shares that unseal.
     pub secret_threshold: u8,
-    /// Creation time of the shares, in milliseconds; 0 if it was not recorded.
+    /// Creation time of the shares, in milliseconds.
+    ///
+    /// Stored by 0.1.0: no time, which reads as 0.
     #[serde(default)]
     pub created_ms: u64,
 }

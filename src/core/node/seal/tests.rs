@@ -41,6 +41,18 @@ async fn a_new_cluster_stays_sealed_until_any_threshold_of_shares_is_given() {
 }
 
 #[tokio::test]
+async fn a_seal_configuration_without_a_creation_time_reports_none() {
+    let node = Node::new(&Arc::default(), "a");
+    let shares = node.init(3, 2).await.keys;
+    assert!(node.seal.status().unwrap().keys_created.is_some());
+    let put = Op::Put { key: keys::seal_config(), value: r#"{"secret_shares":3,"secret_threshold":2}"#.into() };
+    node.raft.apply(&Command::Write(Batch { ops: vec![put], ..Batch::default() }));
+    node.unseal_all(&shares[..2]).await;
+    let status = node.seal.status().unwrap();
+    assert_eq!((status.sealed, status.keys_created), (false, None));
+}
+
+#[tokio::test]
 async fn wrong_shares_are_refused_and_forgotten() {
     let node = Node::new(&Arc::default(), "a");
     assert_eq!(node.unseal(&"ab".repeat(33)).await.unwrap_err(), "Vault is not initialized");

@@ -28,6 +28,8 @@ use coffer_types::{Generation, Secret, SetId, WalIndex};
 pub struct FlakyMemberClient {
     direct: Direct,
     pub is_down: AtomicBool,
+    /// Replaces the primary's response to `history`.
+    pub history: parking_lot::Mutex<Option<HistoryResponse>>,
 }
 
 #[async_trait]
@@ -54,6 +56,9 @@ impl MemberClient for FlakyMemberClient {
         self.reachable()?.fence(addrs, identity, notice).await
     }
     async fn history(&self, addrs: &[String], identity: &PeerCredentials, wals: &[WalIndex]) -> Result<HistoryResponse, CallError> {
+        if let Some(response) = self.history.lock().clone() {
+            return Ok(response);
+        }
         self.reachable()?.history(addrs, identity, wals).await
     }
     async fn discover(
@@ -95,7 +100,8 @@ pub async fn primary() -> TestCore {
 
 /// A secondary of `primary` with as many records (nothing is shipped in these tests), and the client for its calls.
 pub async fn secondary(primary: &TestCore, id: &str, seed: u64) -> (TestCore, Arc<FlakyMemberClient>) {
-    let line = Arc::new(FlakyMemberClient { direct: Direct(primary.core.clone(), Arc::default()), is_down: AtomicBool::new(false) });
+    let direct = Direct(primary.core.clone(), Arc::default());
+    let line = Arc::new(FlakyMemberClient { direct, is_down: AtomicBool::new(false), history: None.into() });
     let core = TestCore::linked(&[], seed, line.clone()).await;
     let token = ActivationToken::read(&token_for(primary, id).await).unwrap();
     let target = JoinTarget { leader_api_addr: "http://primary".to_owned(), ..JoinTarget::default() };

@@ -38,7 +38,7 @@ impl ChangeTracker {
         }
         if let Some(parted) = &request.dr_parted {
             let rows = if RoleRecord::read(txn, WalLog::Dr)?.promotions.contains(parted) {
-                // The record of a promotion has no writes, and earlier versions don't retain it.
+                // Stored by 0.1.0: a log without the record of the promotion. That record has no writes, so it is skipped.
                 written_since(store, WalLog::Dr, WalIndex(parted.wal).next())?
             } else if has_position(store, WalLog::Dr, parted, &request.dr_parted_history)? {
                 written_since(store, WalLog::Dr, WalIndex(parted.wal))?
@@ -104,4 +104,30 @@ fn promoted_at(txn: &mut Txn, parted: &PromotionRecord) -> Result<Option<u64>, B
     let promotion = RoleRecord::read(txn, WalLog::Performance)?.promotion;
     let promotion = promotion.filter(|promotion| is_ours && promotion.generation == parted.generation);
     Ok(promotion.and_then(|promotion| promotion.revision).filter(|revision| *revision != Promotion::NO_REVISION))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::keys;
+    use crate::testing::TestNode;
+    use coffer_state_machine::{Batch, Command, DrCommand, PrimaryState, ReplicationRole};
+    use coffer_types::{Generation, SetId};
+
+    #[test]
+    fn changes_since_a_promotion_are_found_without_its_record() {
+        let node = TestNode::new();
+        let promotion = PromotionRecord { generation: 2, cluster_id: "a".to_owned(), wal: node.store.positions().dr.wal.0 };
+        let role = ReplicationRole::Primary { set: SetId::new("set"), generation: Generation(2), state: PrimaryState::Active };
+        node.raft.apply(&Command::Dr(DrCommand::SetRole { role, performance: None, batch: Batch::default() }));
+        let put = Op::Put { key: RowKey::local("written"), value: "value".into() };
+        node.raft.apply(&Command::Write(Batch { ops: vec![put], ..Batch::default() }));
+        assert_eq!(node.store.records(WalLog::Dr, WalIndex(promotion.wal), FRAME_BYTES_MAX).unwrap(), None);
+
+        let mut txn = node.context.begin().unwrap();
+        txn.put(keys::replication_role(WalLog::Dr), RoleRecord { promotions: vec![promotion.clone()], ..RoleRecord::default() }.row());
+        let request = HandOverRequest { dr_parted: Some(promotion), ..HandOverRequest::default() };
+        let tracker = ChangeTracker::new(&mut txn, node.store.as_ref(), &request).unwrap();
+        assert_eq!(["written", "other"].map(|path| tracker.has_changed(&RowKey::local(path), None)), [Some(true), Some(false)]);
+    }
 }

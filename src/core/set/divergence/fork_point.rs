@@ -81,7 +81,7 @@ impl Reconciler {
         for _ in 0..ROUNDS_MAX {
             for theirs in response.positions {
                 let retained = self.ctx.store.position_at(self.log, theirs.wal).map_err(unreadable)?;
-                // A DR secondary that was just upgraded has only its current position.
+                // Stored by 0.1.0: the position of a DR secondary, without its record.
                 if let Some(ours) = retained.or((ours.last.wal == theirs.wal).then_some(ours.last)) {
                     search.compared(ours.wal, ours == theirs);
                 }
@@ -166,6 +166,25 @@ impl Reconciler {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::set::controller::tests::{primary, secondary};
+    use coffer_state_machine::{Batch, Command, HistoryRange, apply};
+    use coffer_storage::StoreStateReader;
+    use coffer_types::Index;
+
+    #[tokio::test]
+    async fn the_last_position_is_compared_without_its_record() {
+        let (secondary, client) = secondary(&primary().await, "eu", 32).await;
+        let (reconciler, store) = (&secondary.core.replication().reconciler, secondary.node.store.as_ref());
+        let last = store.positions().performance.then(b"record");
+        let mut applied = apply(&StoreStateReader(store), Index(1000), &Command::Write(Batch::default())).unwrap();
+        applied.positions.performance = last;
+        store.commit(&[applied], &Vec::new()).unwrap();
+        assert_eq!(store.position_at(WalLog::Performance, last.wal).unwrap(), None);
+
+        *client.history.lock() = Some(HistoryResponse { is_dr: false, range: HistoryRange { first: last, last }, positions: vec![last] });
+        let primary = reconciler.site.role_record().unwrap().primary.unwrap();
+        assert_eq!(reconciler.search_records(&primary).await.unwrap(), DivergencePoint::After(last.wal));
+    }
 
     #[test]
     fn expired_records_leave_it_to_promotions() {

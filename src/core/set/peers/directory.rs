@@ -115,7 +115,7 @@ fn publish_filters(txn: &mut Txn, set: &SetId, now: FilterVersion) -> Result<(),
     let mut published = read_all::<StoredFilter>(txn, &prefix)?;
     for (id, mut own) in read_all::<StoredFilter>(txn, &keys::paths_filters())? {
         let shared = published.remove(&id);
-        // An earlier release has written this filter, as the active node of this primary.
+        // Stored by 0.1.0: a filter without a version. This primary enforces it, so it is the newest one.
         if own.version == FilterVersion::default() {
             own.version = now.after(shared.as_ref());
             txn.put_json(keys::paths_filter(&id), &own);
@@ -130,4 +130,26 @@ fn publish_filters(txn: &mut Txn, set: &SetId, now: FilterVersion) -> Result<(),
         txn.put_json(keys::paths_filter(&id), &shared);
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::TestNode;
+    use coffer_types::Generation;
+
+    #[test]
+    fn a_filter_without_a_version_replaces_the_published_one() {
+        let (set, mut txn) = (SetId::new("set"), TestNode::new().context.begin().unwrap());
+        let published = StoredFilter::removed(FilterVersion::new(Generation(2), Timestamp(9)));
+        txn.put_json(keys::set_filter(&set, "eu"), &published);
+        txn.put_json(keys::paths_filter("eu"), &json!({ "mode": "deny", "paths": ["payroll/"] }));
+        publish_filters(&mut txn, &set, FilterVersion::new(Generation(1), Timestamp(1))).unwrap();
+        for row in [keys::set_filter(&set, "eu"), keys::paths_filter("eu")] {
+            let filter: StoredFilter = txn.get_json(&row).unwrap().unwrap();
+            assert!(filter.rules.paths.contains("payroll/") && filter.version > published.version, "{filter:?}");
+        }
+    }
 }

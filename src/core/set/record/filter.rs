@@ -5,7 +5,9 @@ use serde::{Deserialize, Serialize};
 use super::filter_rules::{FilterMode, PathsFilter};
 use coffer_types::{Generation, Timestamp};
 
-/// Version of a filter. A filter stored by an earlier release has the default version.
+/// Version of a filter.
+///
+/// Stored by 0.1.0: filters without a version, which have the default one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FilterVersion {
     generation: u64,

@@ -230,7 +230,9 @@ impl SecondaryRecord {
         !self.is_used && self.expires_ms > 0 && self.expires_ms <= now.0
     }
 
-    /// Reports whether the activation token was used. Rows of older versions do not tell, so they count as used.
+    /// Reports whether the activation token was used.
+    ///
+    /// Stored by 0.1.0: rows without `expires_ms` and `is_used`. Their tokens count as used.
     pub fn was_activated(&self) -> bool {
         self.is_used || self.expires_ms == 0 || self.member.is_some()
     }
@@ -291,4 +293,17 @@ pub fn forget_secondaries(txn: &mut Txn, log: WalLog) -> Result<(), EngineError>
     }
     txn.delete(keys::member_credentials(log));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_secondary_without_an_expiration_is_activated_and_admitted() {
+        let record: SecondaryRecord = serde_json::from_str(r#"{"fingerprint":"f","created_ms":1}"#).unwrap();
+        assert!(record.was_activated() && record.admits("f", Timestamp(9)));
+        let unused = SecondaryRecord { expires_ms: 5, ..record };
+        assert!(!unused.was_activated() && !unused.admits("f", Timestamp(9)));
+    }
 }

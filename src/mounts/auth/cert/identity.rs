@@ -77,7 +77,9 @@ impl ClientCertificate {
         object(json!({ KEY_HASH: self.key_hash }))
     }
 
-    /// Reports whether this certificate has the key of a token's login. Tokens of release 0.2.0 don't record their key.
+    /// Reports whether this certificate has the key of a token's login.
+    ///
+    /// Stored by 0.2.0: tokens without the key. Only their metadata is compared.
     pub(super) fn has_key_of(&self, internal: &Map<String, Value>) -> bool {
         internal.get(KEY_HASH).is_none_or(|hash| *hash == self.key_hash)
     }

@@ -438,6 +438,25 @@ async fn a_renewal_requires_the_certificate_of_the_login() {
 }
 
 #[tokio::test]
+async fn a_token_without_the_key_of_its_login_is_renewed_by_its_metadata() {
+    let root = Party::alone(authority("Root"));
+    let (own, other) = (root.issue(numbered("a", 1)), root.issue(numbered("a", 2)));
+    let mut harness = trusting(&root.pem, json!({})).await;
+    let grant = log_in(&mut harness, &[&own], json!({})).await.unwrap();
+    let is_renewed = |certificate| {
+        let holder = RenewalRequest {
+            meta: &grant.metadata,
+            internal: &serde_json::Map::new(),
+            policies: &grant.policies,
+            connection: &presenting(&[certificate]),
+            now: harness.now,
+        };
+        harness.check_renewal(&holder).is_ok()
+    };
+    assert!(is_renewed(&own) && !is_renewed(&other));
+}
+
+#[tokio::test]
 async fn roles_can_be_read_and_deleted() {
     let (root, other) = (Party::alone(authority("Root")), Party::alone(authority("Other")));
     let mut harness = trusting(&root.pem, json!({ "period": 60, "lease": 30, "ocsp_servers_override": "http://a" })).await;

@@ -77,7 +77,7 @@ pub(super) async fn login(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<
 
 /// Verifies the service account's token again, so that a token can't be renewed after the account or its pod was deleted.
 ///
-/// Earlier versions did not store the service account's token. Their tokens are renewed while the role exists.
+/// Stored by 0.1.0: tokens without the service account's token. They are renewed while the role exists.
 pub(super) async fn check_renewal(mount: &Mount, holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {
     let Some(jwt) = holder.internal.get(JWT).and_then(Value::as_str) else { return Ok(()) };
     let name = holder.meta.get(ROLE).map_or("", String::as_str);

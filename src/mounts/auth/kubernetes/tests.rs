@@ -111,7 +111,7 @@ async fn a_pod_logs_in_and_renews_while_its_account_exists() {
     accounts.lock().clear();
     assert_eq!(log_in(&mut harness, &token).await.unwrap_err(), "permission denied");
     assert!(matches!(harness.check_renewal_external(&holder).await, Err(EngineError::Denied)));
-    // Tokens of earlier versions don't hold the service account's token.
+    // Stored by 0.1.0: tokens without the service account's token.
     harness.check_renewal_external(&RenewalRequest { internal: &Map::new(), ..holder }).await.unwrap();
 }
 

@@ -29,6 +29,8 @@ struct UserLease {
     /// Used if the role has been deleted.
     revocation_statements: Vec<String>,
     /// Database that the user belongs to, for products that need it.
+    ///
+    /// Stored by 0.1.0: `None` for every product, as in leases from Vault.
     #[serde(skip_serializing_if = "Option::is_none")]
     user_database: Option<String>,
 }

@@ -17,7 +17,9 @@ const OLD_KEY_USE: Ttl = Ttl(30);
 /// Time after which an unfinished deletion of the old key starts again: a promoted cluster lacks its task.
 const DELETE_AGAIN_AFTER: Ttl = Ttl(3600);
 
-/// Key that a rotation has replaced. Earlier versions have stored only some of the fields.
+/// Key that a rotation has replaced.
+///
+/// Stored by 0.1.0: only `access_key` and `until_ms`, or no `signs_until_ms`. Such a key never signs, and the configured key deletes it.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RetiredKey {

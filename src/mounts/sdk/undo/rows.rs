@@ -27,7 +27,9 @@ pub enum Phase {
 }
 
 impl Phase {
-    /// Reports whether release 0.2.0 keeps the former values of these objects too.
+    /// Reports whether every history has the former values of these objects.
+    ///
+    /// Stored by 0.2.0: a history without the other phases.
     pub fn is_in_basic_history(self) -> bool {
         matches!(self, Self::Access | Self::Membership | Self::Keys | Self::Data | Self::Defaults | Self::Limits)
     }

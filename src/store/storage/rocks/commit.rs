@@ -94,7 +94,7 @@ impl CommitBuilder {
         if let Some(after) = applied.forget_dr_records {
             self.forget_records(WalLog::Dr, after);
         } else if self.next.dr_records.upto != self.next.positions.dr {
-            // A DR secondary of an earlier version has advanced without retaining records.
+            // Stored by 0.1.0: the position of a DR secondary, without the records that lead to it.
             self.forget_records(WalLog::Dr, self.next.positions.dr);
         }
         for (position, record) in &applied.dr_records {

@@ -5,6 +5,9 @@ use std::sync::atomic::Ordering;
 use serde_json::{Value, json};
 
 use super::ActivityLog;
+use super::report::ActiveClient;
+use crate::base::keys;
+use crate::mounts::all_paths;
 use crate::testing::TestCore;
 use coffer_sdk::Operation::{Read, Update};
 
@@ -150,4 +153,26 @@ async fn each_namespace_has_a_row_and_sees_only_itself_and_those_below() {
     let export = test.call(Read, "b/sys/internal/counters/activity/export", json!({ "format": "csv" })).await.unwrap().raw.unwrap().bytes;
     let lines: Vec<&str> = std::str::from_utf8(&export).unwrap().lines().collect();
     assert!(lines.len() == 2 && lines[0].starts_with("client_id,") && lines[1].contains(",b/,,auth/token/,token,2026-01-01"), "{lines:?}");
+}
+
+#[tokio::test]
+async fn a_row_without_a_suffix_belongs_to_the_namespace_of_its_mount() {
+    let test = TestCore::new(coffer_auth::ALL).await;
+    test.call(Update, "sys/namespaces/a", json!({})).await.unwrap();
+    test.call(Update, "a/sys/auth/userpass", json!({ "type": "userpass" })).await.unwrap();
+    for path in ["a/auth/userpass/users/ann", "a/auth/userpass/login/ann"] {
+        test.call(Update, path, json!({ "password": "right" })).await.unwrap();
+    }
+    test.core.tokens.activity().save().await.unwrap();
+    let remove_suffix = test.node.context.write(|txn| {
+        let row = all_paths(txn, &keys::active_clients())?.remove(0);
+        let (client, value) = (ActiveClient::parse(&row.path).unwrap(), txn.get(&row)?.unwrap());
+        txn.put(keys::active_client(client.month, client.mount.split_once('.').unwrap().0, client.id), value);
+        txn.delete(row);
+        Ok(())
+    });
+    remove_suffix.await.unwrap();
+
+    let report = test.data(Read, "a/sys/internal/counters/activity/monthly", Value::Null).await;
+    assert_eq!((clients(&report), &report["by_namespace"][0]["namespace_path"]), ([1, 0, 1], &json!("a/")), "{report}");
 }

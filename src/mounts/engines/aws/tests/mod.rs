@@ -276,6 +276,21 @@ async fn the_root_key_is_rotated_and_the_old_one_deleted_later() {
 }
 
 #[tokio::test]
+async fn a_retired_key_without_its_secret_is_deleted() {
+    let (mut harness, cloud) = cloud().await;
+    cloud.lock().users.get_mut("coffer").unwrap().insert("key AKIAOLD".to_owned());
+    let mut txn = harness.begin();
+    let mut storage = txn.storage(&harness.mount.id, harness.mount.scope, KIND.local);
+    let mut root: Value = storage.get_json("config/root").unwrap().unwrap();
+    root["retired"] = json!({ "access_key": "AKIAOLD", "until_ms": harness.now.0 });
+    storage.put_json("config/root", &root);
+    assert!(harness.commit(txn));
+
+    assert_eq!(harness.run_due_external_tasks().await.unwrap(), 1);
+    assert_eq!(cloud.lock().users["coffer"], ["key AKIA0".to_owned()].into());
+}
+
+#[tokio::test]
 async fn invalid_input_is_rejected_with_the_reason() {
     let mut harness = Harness::new(&KIND, &[]);
     harness.call(Update, "roles/a", json!({ "credential_type": "iam_user" })).await.unwrap();

@@ -49,6 +49,8 @@ pub(super) struct Config {
 }
 
 /// The record of one version.
+///
+/// Stored by 0.1.0: fields under the names that are their aliases.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Version<A = Attribution> {
     #[serde(rename = "c", alias = "created_ms")]
@@ -324,6 +326,12 @@ mod tests {
         assert_eq!(record.add_version(&Config::default(), Timestamp(10)), (10, vec![]));
         assert_eq!(record.oldest, 1);
         assert_eq!(record.add_version(&Config::default(), Timestamp(11)), (11, vec![1]));
+    }
+
+    #[test]
+    fn a_version_with_long_field_names_is_read() {
+        let version: Version = serde_json::from_str(r#"{"created_ms":1,"deletion_ms":2,"destroyed":true}"#).unwrap();
+        assert_eq!(version, Version { created_ms: 1, deletion_ms: Some(2), destroyed: true, ..Version::default() });
     }
 
     #[test]

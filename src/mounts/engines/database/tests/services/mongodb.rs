@@ -118,7 +118,7 @@ async fn the_administrator_of_one_database_revokes_and_rotates() {
     for fields in [json!({}), json!({"connection_url": url, "username": "limited"})] {
         harness.call(Update, "config/mongo", fields).await.unwrap();
         let ((_, _, lease), (_, _, mut old_lease)) = (created(&mut harness, "app").await, created(&mut harness, "app").await);
-        // Leases of earlier releases, and those from Vault, store no database.
+        // Stored by 0.1.0: leases without a database, like those from Vault.
         assert_eq!(old_lease.internal.remove("user_database"), Some(json!("shop")));
         for (lease, left) in [(lease, 1), (old_lease, 0)] {
             harness.revoke(&lease).await.unwrap();
