@@ -11,3 +11,4 @@ mod postgres {
 }
 mod sites;
 mod task_pages;
+mod undo;

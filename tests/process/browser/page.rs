@@ -370,7 +370,7 @@ fn an_accident_is_undone_in_a_browser() {
     browser.press("Show the difference");
     browser.sees("removed");
     browser.press("Preview an undo");
-    browser.sees("restored");
+    browser.sees("This undo will take back changes by token-script to 1 object.");
     browser.is_accessible();
     assert!(!browser.text().contains("hunter2"));
     assert_eq!(node.get("kv/db", &root).unwrap().0, 404);

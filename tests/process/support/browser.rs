@@ -136,6 +136,12 @@ impl Browser {
         self.with(&["a", "button[not(@aria-hidden)]", "summary"].map(is).join(" | "), "click", &json!({}));
     }
 
+    /// Clicks the element that `xpath` finds, for one without a fixed text.
+    #[track_caller]
+    pub fn click(&self, xpath: &str) {
+        self.with(xpath, "click", &json!({}));
+    }
+
     /// Replaces the text of the field with this label.
     #[track_caller]
     pub fn fill(&self, label: &str, text: &str) {

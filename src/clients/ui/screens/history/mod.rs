@@ -55,13 +55,57 @@ impl Selection {
         selection
     }
 
-    fn link(&self, name: &str, value: &str) -> String {
-        let others = self.0.iter().filter(|(other, _)| **other != name).map(|(name, value)| (*name, value.as_str()));
-        url(ADDRESS, &others.chain([(name, value)]).collect::<Vec<_>>())
+    fn without(&self, name: &str) -> Self {
+        let mut selection = self.clone();
+        selection.0.remove(name);
+        selection
+    }
+
+    fn address(&self) -> String {
+        url(ADDRESS, &self.0.iter().map(|(name, value)| (*name, value.as_str())).collect::<Vec<_>>())
     }
 
     fn hidden_fields(&self) -> Markup {
         html! { @for (name, value) in &self.0 { input type="hidden" name=(name) value=(value); } }
+    }
+}
+
+/// Author of a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Caller<'c> {
+    name: &'c str,
+    /// Field and value that select the caller; `None` for the server, and for a token without entity and accessor.
+    criterion: Option<(&'static str, &'c str)>,
+}
+
+impl<'c> Caller<'c> {
+    const SERVER: Self = Self { name: "the server", criterion: None };
+
+    /// An application may log in again for each write, so its entity comes first.
+    fn of(change: &'c Value) -> Self {
+        let criterion = ["entity_id", "accessor"].into_iter().map(|field| (field, text(change, field))).find(|(_, id)| !id.is_empty());
+        match text(change, "display_name") {
+            "" => Self { criterion, name: criterion.map_or(Self::SERVER.name, |(_, id)| id) },
+            name => Self { name, criterion },
+        }
+    }
+
+    /// Reports whether both have one entity or token, which may have several names.
+    fn is(self, other: Self) -> bool {
+        self == other || self.criterion.is_some() && self.criterion == other.criterion
+    }
+
+    /// Returns the name, with the start of the id if another one of `callers` has that name too.
+    fn label(self, callers: &[Self]) -> String {
+        match self.criterion.filter(|_| callers.iter().any(|other| other.name == self.name && !other.is(self))) {
+            Some((_, id)) => format!("{} ({})", self.name, id.chars().take(8).collect::<String>()),
+            None => self.name.to_owned(),
+        }
+    }
+
+    /// Narrows `selection` to this caller; `None` if no criterion selects the caller.
+    fn select(self, selection: &Selection) -> Option<Selection> {
+        self.criterion.map(|(field, id)| selection.with(field, id))
     }
 }
 
@@ -159,7 +203,7 @@ async fn read_rest(ctx: &PageContext<'_>, selection: &mut Selection, mut first: 
 
 async fn changes(ctx: &PageContext<'_>, mut selection: Selection, may_undo: bool) -> Result<Markup, ApiError> {
     let is_difference = ctx.query.has("difference");
-    let has_start = !selection.get("from").is_empty();
+    let [has_start, has_end] = ["from", "to"].map(|name| !selection.get(name).is_empty());
     let mut first = read_page(ctx, &mut selection, None).await?;
     let mut gaps = std::mem::take(&mut first.gaps);
     let (changes, earlier) = if is_difference {
@@ -169,15 +213,17 @@ async fn changes(ctx: &PageContext<'_>, mut selection: Selection, may_undo: bool
     } else {
         timeline::newest(ctx, &selection, first, Timestamp::parse_rfc3339(ctx.query.text("before"))).await?
     };
+    // A caller may still be writing, so links end only at a time that the user has chosen.
+    let linked = if has_end { selection.clone() } else { selection.without("to") };
     Ok(html! {
         @for gap in gaps { (parts::notice(StatusStyle::Busy, html! { (gap) })) }
         p.faint { "From " (parts::moment(selection.get("from"))) " to " (parts::moment(selection.get("to"))) "." }
         @if changes.is_empty() && earlier.is_none() { (parts::empty("No changes", "No change that you may read matches.", None)) }
         @else if is_difference { (difference(&changes)) }
-        @else { (timeline::draw(&changes, &selection)) }
+        @else { (timeline::draw(&changes, &linked)) }
         form.actions method="post" action=(ADDRESS) {
             (selection.hidden_fields())
-            @if let Some(end) = earlier { (parts::button(&selection.link("before", &end.rfc3339()), "Earlier changes")) }
+            @if let Some(end) = earlier { (parts::button(&selection.with("before", &end.rfc3339()).address(), "Earlier changes")) }
             @if may_undo && has_start && !changes.is_empty() { button.button type="submit" { "Preview an undo" } }
         }
     })

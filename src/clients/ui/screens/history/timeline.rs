@@ -4,7 +4,7 @@ use coffer_types::Timestamp;
 use maud::{Markup, html};
 use serde_json::Value;
 
-use super::{CALLS_MAX, Page, Selection, read_page, text};
+use super::{CALLS_MAX, Caller, Page, Selection, read_page, text};
 use crate::call::ApiError;
 use crate::page_context::PageContext;
 use crate::parts;
@@ -58,28 +58,24 @@ pub(super) async fn newest(
     Ok((changes, Some(Timestamp(end))))
 }
 
-/// Returns the criterion that selects the caller of a change. An application may log in again for each write, so its entity comes first.
-fn caller(change: &Value) -> Option<(&'static str, &str)> {
-    ["entity_id", "accessor"].into_iter().map(|field| (field, text(change, field))).find(|(_, value)| !value.is_empty())
-}
-
 /// Renders `changes`, which begin with the newest.
 pub(super) fn draw(changes: &[Value], selection: &Selection) -> Markup {
     let mut groups: Vec<(_, Vec<&Value>)> = Vec::new();
     for change in changes {
-        let key = (text(change, "display_name"), caller(change));
-        match groups.iter_mut().find(|(other, _)| *other == key) {
+        let caller = Caller::of(change);
+        match groups.iter_mut().find(|(other, _)| caller.is(*other)) {
             Some((_, group)) => group.push(change),
-            None => groups.push((key, vec![change])),
+            None => groups.push((caller, vec![change])),
         }
     }
+    let callers: Vec<_> = groups.iter().map(|(caller, _)| *caller).collect();
     html! {
-        @for ((name, criterion), changes) in groups {
-            @let name = if name.is_empty() { "(server)" } else { name };
+        @for (caller, changes) in groups {
+            @let name = caller.label(&callers);
             @let (open, folded) = changes.split_at(changes.len().min(ROWS_OPEN));
             section.caller {
                 h2 {
-                    @if let Some((field, value)) = criterion { a href=(selection.link(field, value)) title="Select this caller" { (name) } } @else { (name) }
+                    @if let Some(selection) = caller.select(selection) { a href=(selection.address()) title="Select this caller" { (name) } } @else { (name) }
                     " " span.faint { (parts::count(changes.len(), "change")) }
                 }
                 (table(&format!("Newest changes of {name}"), open, selection))
@@ -94,8 +90,13 @@ pub(super) fn draw(changes: &[Value], selection: &Selection) -> Markup {
 fn table(caption: &str, changes: &[&Value], selection: &Selection) -> Markup {
     let row = |change: &&Value| {
         let time = text(change, "time");
+        // An undo takes back a change of the server only at a path.
+        let (narrowed, title) = match Caller::of(change).select(selection) {
+            Some(narrowed) => (narrowed, "Select this caller's changes from this time on"),
+            None => (selection.with("path", text(change, "path")), "Select the changes of this path from this time on"),
+        };
         vec![
-            html! { a href=(selection.link("from", time)) title="Begin at this change" { (parts::moment(time)) } },
+            html! { a href=(narrowed.with("from", time).address()) title=(title) { (parts::moment(time)) } },
             html! { (text(change, "operation")) @if change["undo"] == true { " (undo)" } },
             html! { (super::path_of(change)) },
         ]
