@@ -683,7 +683,7 @@ fn only_a_current_report_without_problems_makes_the_light_green() {
         (report("warning", now_ms), "busy"),
         (report("critical", now_ms), "bad"),
         (report("notice", now_ms - 600_000), "plain"),
-        (report("of a later release", now_ms), "plain"),
+        (report("unknown severity", now_ms), "plain"),
         (json!({}), "plain"),
     ] {
         node.answers.insert("sys/health/report".to_owned(), response);

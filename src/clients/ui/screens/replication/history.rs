@@ -187,7 +187,7 @@ mod tests {
             other.note(Timestamp(at), &with(2.0));
         }
         other.take(b"<html>");
-        assert_eq!(other.all().0.len(), 3, "an older node has no such page");
+        assert_eq!(other.all().0.len(), 3, "invalid data is ignored");
         other.take(&active.encode());
         let lags: Vec<_> = other.all().0.iter().map(|sample| (sample.at.0, sample.lags["eu"])).collect();
         assert_eq!(lags, [(5_000, Some(2.0)), (10_000, Some(1.0)), (20_000, Some(1.0))]);
