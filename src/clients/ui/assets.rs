@@ -11,7 +11,8 @@ const SCRIPT: &str = include_str!("assets/page.js");
 const FORMS: &str = include_str!("assets/forms.js");
 const LOGO: &str = include_str!("assets/mark.svg");
 
-static VERSION: LazyLock<String> = LazyLock::new(|| {
+/// Hash of all assets.
+pub static VERSION: LazyLock<String> = LazyLock::new(|| {
     let mut hasher = DefaultHasher::new();
     [STYLE, SCRIPT, FORMS, LOGO].hash(&mut hasher);
     format!("{:016x}", hasher.finish())

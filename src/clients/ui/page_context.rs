@@ -1,6 +1,7 @@
 //! Context of one page request: the browser's request, the session, and access to the API.
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 
 use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
@@ -10,6 +11,7 @@ use super::call::{ApiCall, ApiError};
 pub use super::screen::{NavSection, Screen, ScreenError, ScreenOutcome};
 use super::session::Session;
 use super::{Node, Ui};
+use coffer_health::Report;
 use coffer_types::control_group::{NEEDS_APPROVAL, NO_DEFER_HEADER, REASON_HEADER};
 use coffer_types::{Secret, is_in_namespaces, sudo};
 
@@ -60,9 +62,15 @@ pub struct PageContext<'v> {
     pub seal: Value,
     /// The call that needs the approval of a control group, and a description of the approvers.
     pub controlled: Mutex<Option<(ApiCall, String)>>,
+    /// Health report that this request has collected; `None` if that has failed.
+    pub health: OnceLock<Option<Report>>,
 }
 
 impl PageContext<'_> {
+    /// Reports whether the script of an open page has sent the request, to update that page.
+    pub fn is_refresh(&self) -> bool {
+        self.query.has("part")
+    }
     /// Reports whether a form was submitted.
     pub fn is_sent(&self) -> bool {
         self.request.method == "POST"

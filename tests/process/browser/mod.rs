@@ -1,6 +1,7 @@
 //! Tests of the web interface in Chromium: `make test SUITE=browser`.
 
 mod control_groups;
+mod live;
 mod long_list;
 mod page;
 mod plugins {

@@ -12,7 +12,7 @@ use coffer_testkit::cluster::performance::{activate, enable_primary};
 use coffer_testkit::cluster::{Cluster, Node, Set};
 use coffer_testkit::wait_until;
 
-fn open(browser: &Browser, node: &Node, path: &str) {
+pub(super) fn open(browser: &Browser, node: &Node, path: &str) {
     browser.open(&format!("http://127.0.0.1:{}/ui/{path}", node.port));
 }
 

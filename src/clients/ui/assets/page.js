@@ -108,57 +108,116 @@ document.addEventListener("submit", async (event) => {
   button.disabled = false;
 });
 
+// Failure whose message is a sentence for the user.
+class PageError extends Error {}
+
 const fetched = async (url, element) => {
-  const answer = await fetch(url, { headers: { accept: "text/html" } });
+  const response = await fetch(url, { headers: { accept: "text/html" }, signal: AbortSignal.timeout(30_000) });
   // A redirect means that the page is obsolete: unsealed, completed or signed out. If this page's own form caused that, its response is
   // on the way or has replaced `element`, and a reload would discard values that are shown only once.
-  if (answer.redirected && element.isConnected && !document.querySelector("main").inert) location.reload();
-  if (!answer.ok || answer.redirected) throw new Error("no part");
-  return new DOMParser().parseFromString(await answer.text(), "text/html").body;
+  if (response.redirected && element.isConnected && !document.querySelector("main").inert) location.reload();
+  if (response.redirected) throw new PageError("This page is out of date.");
+  const text = await response.text();
+  const page = new DOMParser().parseFromString(text, "text/html");
+  if (response.ok) return page;
+  if (response.headers.get("content-type")?.startsWith("text/plain") && text.trim()) throw new PageError(text.trim());
+  const title = page.querySelector('[data-region="heading"] h1')?.textContent;
+  throw new PageError(`${title ?? `The server returned status ${response.status}`}.`);
 };
 
-// Replaces only the nodes that differ, so that a click, a selection and a scroll position survive.
-const patch = (parent, next) => {
+// Nodes with one key are updated in place. The key has the target of a control, so that a focused control never gets another effect.
+const keyOf = (node) => [node.nodeName, node.classList?.[0], ...["id", "href", "name", "value", "aria-label"].map((name) => node.getAttribute?.(name))].join();
+
+// Makes `current` equal to `next`, and moves no node: the focus, input, a selection, scroll positions and open details survive.
+const patch = (current, next) => {
+  if (current.nodeValue !== next.nodeValue) current.nodeValue = next.nodeValue;
+  if (current.nodeType !== Node.ELEMENT_NODE) return;
+  for (const name of new Set([...current.getAttributeNames(), ...next.getAttributeNames()])) {
+    if (name === "open" || current.getAttribute(name) === next.getAttribute(name)) continue;
+    if (next.hasAttribute(name)) current.setAttribute(name, next.getAttribute(name));
+    else current.removeAttribute(name);
+  }
   const children = [...next.childNodes];
-  if (children.length !== parent.childNodes.length) return parent.replaceChildren(...children);
+  const keys = children.map(keyOf);
+  const unmatched = [...current.childNodes];
   children.forEach((child, at) => {
-    const current = parent.childNodes[at];
-    if (current.cloneNode().isEqualNode(child.cloneNode())) patch(current, child);
-    else current.replaceWith(child);
+    while (unmatched.length && !keys.includes(keyOf(unmatched[0]), at)) unmatched.shift().remove();
+    if (unmatched.length && keyOf(unmatched[0]) === keys[at]) patch(unmatched.shift(), child);
+    else current.insertBefore(child, unmatched[0] ?? null);
   });
+  for (const child of unmatched) child.remove();
 };
 
-// The status light follows a part that shows the health report.
-const setLight = (style, word) => {
+// Updates the regions that `page` has too. If the focused control has moved, its successor gets the focus.
+const update = (page) => {
+  const focused = document.activeElement;
+  ready(page);
+  for (const next of all("[data-region]", page)) {
+    const current = document.querySelector(`[data-region="${next.dataset.region}"]`);
+    if (current) patch(current, next);
+  }
+  if (page.title) document.title = page.title;
+  if (focused.isConnected) return;
+  const successors = [...all("[data-region] *")].filter((element) => keyOf(element) === keyOf(focused));
+  (successors.length === 1 ? successors[0] : document.querySelector("main")).focus({ preventScroll: true });
+};
+
+const AGE_MAX_MS = 10_000;
+// The screen's own live part includes the status.
+const livePart = () => document.querySelector("main [data-live]") ?? document.querySelector("[data-live]");
+// These times are of the wall clock, which also runs while the computer sleeps.
+let updatedAt = Date.now();
+let requestedAt = updatedAt;
+let isRefreshing = false;
+// Reason why the last refresh has failed.
+let failure;
+
+const refresh = async (part) => {
+  isRefreshing = true;
+  requestedAt = Date.now();
+  try {
+    const page = await fetched(part.dataset.live, part);
+    if (!page.querySelector("[data-region]")) throw new PageError("The server has sent another page.");
+    if (part.isConnected) update(page);
+    [updatedAt, failure] = [Date.now(), undefined];
+  } catch (error) {
+    if (part.isConnected) failure = error instanceof PageError ? error.message : "The connection to the server is lost.";
+  }
+  isRefreshing = false;
+  showAge();
+};
+
+const ageNotice = document.createElement("div");
+// Only the reason is an alert: screen readers would repeat the age every second.
+ageNotice.append(Object.assign(document.createElement("strong"), { role: "alert" }), "");
+
+const showAge = () => {
+  const age = Date.now() - updatedAt;
+  const isStale = Boolean(livePart()) && (Boolean(failure) || age > AGE_MAX_MS);
+  document.body.classList.toggle("stale", isStale);
+  if (!isStale) return ageNotice.remove();
+  const [style, word, reason] = failure ? ["bad", "not updated", failure] : ["plain", "unknown", "Waiting for the server."];
+  const seconds = Math.round(age / 1000);
+  const subject = livePart().closest("main") ? "This page" : "The status";
+  ageNotice.className = `notice ${style}`;
+  if (ageNotice.firstChild.textContent !== reason) ageNotice.firstChild.textContent = reason;
+  ageNotice.lastChild.nodeValue = ` ${subject} was last updated ${seconds < 120 ? `${seconds} s` : `${Math.floor(seconds / 60)} min`} ago.`;
+  if (!ageNotice.isConnected) document.querySelector("main").prepend(ageNotice);
   const summary = document.querySelector(".status summary");
   if (!summary) return;
   summary.querySelector(".light").className = `light ${style}`;
   summary.querySelector(".unseen").textContent = ` (${word})`;
 };
 
-// Refreshes a part while the page is visible and the focus is elsewhere.
-const keepLive = (part) => {
-  const hasFocus = () => part.contains(document.activeElement) && document.activeElement !== document.body;
-  const refresh = async () => {
-    if (!part.isConnected) return;
-    if (!document.hidden && !hasFocus()) {
-      try {
-        const next = await fetched(part.dataset.live, part);
-        const scrolled = [...all(".scroll", part)].map((table) => table.scrollLeft);
-        ready(next);
-        if (!hasFocus()) patch(part, next);
-        all(".scroll", part).forEach((table, at) => (table.scrollLeft = scrolled[at] ?? 0));
-        part.classList.remove("stale");
-        for (const { dataset } of all("[data-light]", part)) setLight(dataset.light, dataset.word);
-      } catch {
-        part.classList.add("stale");
-        if (part.querySelector("[data-light]")) setLight("plain", "unknown");
-      }
-    }
-    setTimeout(refresh, part.dataset.every * 1000);
-  };
-  setTimeout(refresh, part.dataset.every * 1000);
+// The age is shown during a request too, because one to a silent server takes long to fail.
+const keepLive = () => {
+  const part = livePart();
+  if (document.hidden) return;
+  if (part && !isRefreshing && Math.abs(Date.now() - requestedAt) >= part.dataset.every * 1000) refresh(part);
+  showAge();
 };
+setInterval(keepLive, 500);
+document.addEventListener("visibilitychange", keepLive);
 
 // Of a long list, only so many parts are in the page, as browsers grow slow with its length. The others are folded: an empty row of their height.
 const RENDERED_PARTS = 10;
@@ -194,7 +253,7 @@ const end = new IntersectionObserver((seen) => {
     end.unobserve(target);
     const url = new URL(target.href);
     url.searchParams.set("part", "rows");
-    fetched(url, target).then((body) => {
+    fetched(url, target).then(({ body }) => {
       const rows = [...body.children];
       target.closest("li").replaceWith(...rows);
       rows.forEach(ready);
@@ -211,7 +270,6 @@ const ready = (inside) => {
 
 const start = () => {
   ready(document);
-  for (const part of all("[data-live]")) keepLive(part);
   for (const button of all("[data-with-script]")) button.disabled = false;
   for (const button of all("[data-without-script]")) button.hidden = true;
 };

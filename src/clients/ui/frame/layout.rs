@@ -12,6 +12,9 @@ use crate::parts::{self, Icon, StatusStyle, icon};
 use crate::screens::replication::{ReplicationStatus, sites};
 use crate::screens::{health, history};
 
+/// Address below `/ui/` from which pages without a live part refresh their status.
+pub const LIGHT: &str = "light";
+
 /// API path whose capabilities decide whether the navigation shows the policies.
 const POLICIES: &str = "sys/policies/acl/";
 const AUTH: &str = "sys/auth";
@@ -48,22 +51,22 @@ pub async fn load_frame_data(ctx: &PageContext<'_>, outcome: &ScreenOutcome) -> 
     if ctx.seal["sealed"] != false || !matches!(outcome, ScreenOutcome::Screen(screen) if screen.status < 500) {
         return FrameData::default();
     }
+    load(ctx).await
+}
+
+async fn load(ctx: &PageContext<'_>) -> FrameData {
     let paths = [POLICIES, AUTH, AUDIT, PLUGINS, NODES, ENABLE, health::REPORT, history::HISTORY];
     let (rights, replication, dr, namespaces) =
         futures::join!(ctx.rights(&paths), ReplicationStatus::read(ctx), ReplicationStatus::of_type(ctx, true), namespaces(ctx));
     let mut data = FrameData { rights, replication, dr, health: None, namespaces };
     if data.rights.may("read", health::REPORT) {
-        data.health = health::cached(ctx).await;
-    }
-    // A link has failed since the cached report, which therefore lacks the cause.
-    if data.has_link(StatusStyle::Bad) && data.health.as_ref().is_some_and(|report| report.severity < Severity::Warning) {
-        data.health = health::collect(ctx).await.ok();
+        data.health = health::current(ctx, data.has_link(StatusStyle::Bad)).await;
     }
     data
 }
 
 async fn namespaces(ctx: &PageContext<'_>) -> Vec<String> {
-    if ctx.session.is_none() {
+    if ctx.session.is_none() || ctx.is_refresh() {
         return Vec::new();
     }
     ctx.names(&ApiCall::read("sys/internal/ui/namespaces")).await.unwrap_or_default()
@@ -101,7 +104,7 @@ pub fn render_page(ctx: &PageContext<'_>, screen: Screen, around: &FrameData) ->
                     @if !screen.way.is_empty() {
                         nav.way aria-label="You are here" { ol { @for (text, to) in &screen.way { li { a href=(to) { (text) } } } } }
                     }
-                    div.heading { h1 { (screen.title) } div.actions { (screen.actions) } }
+                    div.heading data-region="heading" { h1 { (screen.title) } div.actions { (screen.actions) } }
                     div #said aria-live="polite" { @if let Some(message) = message { (parts::notice(StatusStyle::Good, html! { (message) })) } }
                     @if ctx.session.is_some() && ctx.seal["held"] == true { (parts::notice(StatusStyle::Busy, html! { (HELD) })) }
                     (alarm(ctx, around))
@@ -121,13 +124,21 @@ pub fn render_page(ctx: &PageContext<'_>, screen: Screen, around: &FrameData) ->
     }
 }
 
+/// Renders the regions that all pages refresh.
+pub async fn render_status(ctx: &PageContext<'_>) -> Markup {
+    let around = load(ctx).await;
+    html! { (status_menu(ctx, &around)) (alarm(ctx, &around)) }
+}
+
 /// Renders the first critical finding, except on the screens that begin with it anyway.
 fn alarm(ctx: &PageContext<'_>, around: &FrameData) -> Markup {
     let has_headline = [health::ADDRESS, sites::ADDRESS].iter().any(|address| address.strip_prefix("/ui/") == Some(&ctx.path));
     let finding = around.health.iter().flat_map(Report::problems).find(|finding| finding.severity == Severity::Critical);
     html! {
-        @if let Some(finding) = finding.filter(|_| !has_headline) {
-            (parts::notice(StatusStyle::Bad, html! { (health::explain(finding)) p { a href=(health::ADDRESS) { "All findings" } } }))
+        div data-region="alarm" {
+            @if let Some(finding) = finding.filter(|_| !has_headline) {
+                (parts::notice(StatusStyle::Bad, html! { (health::explain(finding)) p { a href=(health::ADDRESS) { "All findings" } } }))
+            }
         }
     }
 }
@@ -193,7 +204,7 @@ fn status_menu(ctx: &PageContext<'_>, around: &FrameData) -> Markup {
     let (replication, rights) = (&around.replication, &around.rights);
     let (style, word) = light(around);
     html! {
-        details.menu.status {
+        details.menu.status data-region="status" data-live=(parts::refresh_address(&format!("/ui/{LIGHT}"))) data-every="5" {
             summary { span.light.(style.class()) {} "Status" span.unseen { " (" (word) ")" } }
             div.panel {
                 @if rights.may("read", health::REPORT) {
@@ -206,7 +217,7 @@ fn status_menu(ctx: &PageContext<'_>, around: &FrameData) -> Markup {
                 a href="/ui/replication" { strong { (around.dr.dr_name()) } span { (around.dr.summary()) } }
                 h2 { "Server" }
                 a href="/ui/cluster" { strong { "Unsealed" } span { "Seal and key shares of " (replication.site_name(ctx.cluster())) } }
-                @if rights.may("read", NODES) { a href="/ui/cluster#nodes" { strong { "Raft storage" } span { "Nodes and snapshots" } } }
+                @if rights.may("read", NODES) { a href="/ui/cluster" { strong { "Raft storage" } span { "Nodes and snapshots" } } }
                 @if rights.may("read", AUDIT) { a href="/ui/audit" { strong { "Audit devices" } span { "Who did what" } } }
                 @if rights.may("read", PLUGINS) { a href="/ui/plugins" { strong { "Plugins" } span { "External engines and their state" } } }
             }

@@ -6,7 +6,7 @@ mod namespace_menu;
 use maud::{DOCTYPE, Markup, html};
 use serde_json::Value;
 
-use self::layout::{load_frame_data, render_page};
+use self::layout::{LIGHT, load_frame_data, render_page, render_status};
 use super::browser::{Request, Response, in_query, url};
 use super::call::{ApiCall, ApiError};
 use super::page_context::{NavSection, PageContext, Screen, ScreenError, ScreenOutcome};
@@ -64,9 +64,19 @@ pub async fn handle(ui: &Ui, node: &dyn Node, request: &Request) -> UiResponse {
     let query = request.query();
     let namespace = screens::namespace_of(&path, &query, &form).or(named_namespace);
     let namespace = namespace.or_else(|| Some(session.as_ref()?.namespace.clone())).unwrap_or_default();
-    let mut ctx = PageContext { ui, node, request, namespace, path, query, form, session, seal, controlled: Default::default() };
+    let (controlled, health) = Default::default();
+    let mut ctx = PageContext { ui, node, request, namespace, path, query, form, session, seal, controlled, health };
+    // This response never redirects: the open page may have unsaved input.
+    if ctx.path == LIGHT {
+        if ctx.seal["sealed"] != false {
+            return plain(503, "The server is sealed.\n");
+        }
+        return UiResponse::Page(secured(html_page(200, render_status(&ctx).await, &ctx.namespace)));
+    }
     let renewed = renew(&mut ctx).await;
     let outcome = match screens::show(&ctx).await {
+        // The node was upgraded since the page was loaded. After a redirect, the script loads the page again.
+        Ok(ScreenOutcome::Screen(_)) if ctx.query.get("part").is_some_and(|version| version != *assets::VERSION) => screens::go("/ui/"),
         Ok(outcome) => outcome,
         Err(stop) => stopped(&ctx, stop).await,
     };
@@ -93,7 +103,9 @@ pub async fn handle(ui: &Ui, node: &dyn Node, request: &Request) -> UiResponse {
         ScreenOutcome::Screen(screen) => {
             let (status, cookies) = (screen.status, screen.cookies.clone());
             let page = html_page(status, render_page(&ctx, screen, &around), &ctx.namespace);
-            let read = request.cookie(MESSAGE_COOKIE).map(|_| format!("{}; Max-Age=0", cookie(MESSAGE_COOKIE, "", request)));
+            // The message is for the next page that the user opens.
+            let message = request.cookie(MESSAGE_COOKIE).filter(|_| !ctx.is_refresh());
+            let read = message.map(|_| format!("{}; Max-Age=0", cookie(MESSAGE_COOKIE, "", request)));
             cookies.into_iter().chain(read).fold(page, |page, cookie| page.with("set-cookie", cookie))
         }
     };
@@ -131,7 +143,7 @@ pub fn leading_to(url: &str) -> Response {
 
 /// Renews the token of an active user. Returns the new session cookie if the renewal succeeded.
 async fn renew(ctx: &mut PageContext<'_>) -> Option<String> {
-    let due = ctx.session.as_ref()?.renew_at.filter(|at| *at <= ctx.node.now() && !ctx.query.has("part"))?;
+    let due = ctx.session.as_ref()?.renew_at.filter(|at| *at <= ctx.node.now() && !ctx.is_refresh())?;
     let response = ctx.call_api(&ApiCall::write("auth/token/renew-self", Value::Null)).await;
     let session = ctx.session.as_mut()?;
     session.renew_at = response.ok().and_then(|response| {

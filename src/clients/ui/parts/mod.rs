@@ -130,6 +130,16 @@ pub fn card(title: &str, content: Markup) -> Markup {
     html! { section.card { h2 { (title) } (content) } }
 }
 
+/// Renders a part of the screen at `address` that the page's script refreshes, together with the heading and the status.
+pub fn live(address: &str, seconds: u32, content: Markup) -> Markup {
+    html! { div data-region="body" data-live=(refresh_address(address)) data-every=(seconds) { (content) } }
+}
+
+/// Returns the address from which the page's script refreshes the screen at `address`. It names the version of that script.
+pub fn refresh_address(address: &str) -> String {
+    format!("{address}?part={}", *crate::assets::VERSION)
+}
+
 /// Renders a button that copies the text beside it. Hidden without scripts.
 pub fn copy_button(label: &str) -> Markup {
     html! { button.copy type="button" data-copy hidden aria-label=(label) title=(label) { (icon(Icon::Copy)) } }

@@ -31,18 +31,12 @@ pub async fn show(ctx: &PageContext<'_>, rest: &str) -> Result<ScreenOutcome, Sc
     }
     let deeds = ["sys/rotate/keyring", "sys/step-down", "sys/seal"];
     let rights = ctx.rights(&[&[STATE, NODES, KEY, METRICS, SNAPSHOT, REMOVE, REKEY, RECOVERY, ROOT][..], &deeds[..]].concat()).await;
-    let part = html! {
-        @if rights.may("read", NODES) { (nodes(ctx, &rights).await) }
-        @if rights.may("read", METRICS) { (numbers(ctx).await) }
-    };
-    if ctx.query.has("part") {
-        return Ok(ScreenOutcome::Part(part));
-    }
     let key = if rights.may("read", KEY) { ctx.data(KEY).await.unwrap_or_default() } else { Default::default() };
     let has_recovery = ctx.seal["recovery_seal"] == true;
     let (threshold, shares) = (&ctx.seal["t"], &ctx.seal["n"]);
     let body = html! {
-        div #nodes data-live="/ui/cluster?part=live" data-every="5" { (part) }
+        @if rights.may("read", NODES) { (nodes(ctx, &rights).await) }
+        @if rights.may("read", METRICS) { (numbers(ctx).await) }
         div.columns {
             (parts::card("Seal", html! {
                 p { (parts::badge(StatusStyle::Good, "Unsealed")) }
@@ -65,7 +59,8 @@ pub async fn show(ctx: &PageContext<'_>, rest: &str) -> Result<ScreenOutcome, Sc
         }
     };
     let actions = html! { @if rights.may("read", SNAPSHOT) { a.button href="/ui/cluster/snapshot" download="coffer.snap" { "Download a snapshot" } } @if rights.may_write(SNAPSHOT) { (parts::button("/ui/cluster/restore", "Restore a snapshot")) } };
-    Ok(Screen::new(NavSection::Status, "Server", body).actions(actions).call(ApiCall::read(NODES)).call(ApiCall::read(STATE)).into())
+    let screen = Screen::new(NavSection::Status, "Server", parts::live("/ui/cluster", 5, body));
+    Ok(screen.actions(actions).call(ApiCall::read(NODES)).call(ApiCall::read(STATE)).into())
 }
 
 fn value_of(name: &str, value: &Value) -> Markup {

@@ -14,19 +14,31 @@ pub const REPORT: &str = "sys/health/report";
 
 /// A site refreshes its cached report every 30 seconds, so an older one no longer describes the set.
 const CACHED_AGE_MAX_MS: u64 = 120_000;
+/// No user waits for a refresh, so it queries the nodes sooner.
+const REFRESHED_AGE_MAX_MS: u64 = 5000;
 
-/// Queries all nodes, which takes seconds while one is silent.
+/// Queries all nodes, which takes seconds while one is silent. The status light of the page shows the same result.
 ///
 /// # Errors
 /// If the API returns an error, or no report.
 pub async fn collect(ctx: &PageContext<'_>) -> Result<Report, ApiError> {
-    read(ctx, ApiCall::read(REPORT)).await
+    let result = read(ctx, ApiCall::read(REPORT)).await;
+    ctx.health.get_or_init(|| result.as_ref().ok().cloned());
+    result
 }
 
-/// Returns the newest report of this site without waiting for other nodes; `None` if there is no current one.
-pub async fn cached(ctx: &PageContext<'_>) -> Option<Report> {
-    let report = read(ctx, ApiCall::read(REPORT).with("cached", "true")).await.ok()?;
-    (ctx.node.now().0.saturating_sub(report.set.now_ms) <= CACHED_AGE_MAX_MS).then_some(report)
+/// Returns the report for the status light; `None` if there is no current one. `has_failed_link` refers to the links of this site.
+pub async fn current(ctx: &PageContext<'_>, has_failed_link: bool) -> Option<Report> {
+    if let Some(collected) = ctx.health.get() {
+        return collected.clone();
+    }
+    let cached = read(ctx, ApiCall::read(REPORT).with("cached", "true")).await.ok()?;
+    let age_ms = ctx.node.now().0.saturating_sub(cached.set.now_ms);
+    let lacks_cause = has_failed_link && cached.severity < Severity::Warning;
+    if lacks_cause || ctx.is_refresh() && age_ms > REFRESHED_AGE_MAX_MS {
+        return collect(ctx).await.ok();
+    }
+    (age_ms <= CACHED_AGE_MAX_MS).then_some(cached)
 }
 
 async fn read(ctx: &PageContext<'_>, call: ApiCall) -> Result<Report, ApiError> {
@@ -62,14 +74,13 @@ pub fn explain(finding: &Finding) -> Markup {
     html! { p { strong { (finding.message) } } p { (with_commands(&finding.advice)) } }
 }
 
-/// Renders the finding that explains most, or else what the set survives. The page's script copies its state to the status light.
+/// Renders the finding that explains most, or else what the set survives.
 pub fn headline(report: &Report) -> Markup {
-    let style = style_of(report.severity);
     let content = match report.problems().next() {
         Some(finding) => html! { (explain(finding)) p { (report.survives) } },
         None => html! { p { strong { "All nodes work." } " " (report.survives) } },
     };
-    html! { div data-light=(style.class()) data-word=(word_of(report.severity)) { (parts::notice(style, content)) } }
+    parts::notice(style_of(report.severity), content)
 }
 
 /// Renders the replacement of [`headline`] for a report that can't be read.
@@ -84,7 +95,7 @@ pub async fn unknown(ctx: &PageContext<'_>, error: ApiError) -> Result<Markup, S
         p { strong { "The health of the sites is unknown." } " " (error.text_with_path()) }
         p { a href="/ui/replication" { "The state of this site" } " needs no permission." }
     };
-    Ok(html! { div data-light="plain" data-word="unknown" { (parts::notice(StatusStyle::Plain, content)) } })
+    Ok(parts::notice(StatusStyle::Plain, content))
 }
 
 /// Renders findings with their advice; nothing if there are none.
@@ -129,11 +140,8 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         },
         Err(error) => unknown(ctx, error).await?,
     };
-    if ctx.query.has("part") {
-        return Ok(ScreenOutcome::Part(live));
-    }
-    let body = html! { div data-live=(format!("{ADDRESS}?part=live")) data-every="5" { (live) } };
-    let screen = Screen::new(NavSection::Status, "Status", body).actions(parts::button(sites::ADDRESS, "All sites"));
+    let screen =
+        Screen::new(NavSection::Status, "Status", parts::live(ADDRESS, 5, live)).actions(parts::button(sites::ADDRESS, "All sites"));
     Ok(screen.call(ApiCall::read(REPORT)).into())
 }
 

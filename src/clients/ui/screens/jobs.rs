@@ -37,10 +37,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
             parts::table("Jobs", &["Path", "Type", "Started", "State", "Progress", "Actions"], &rows)
         }
     };
-    if ctx.query.has("part") {
-        return Ok(ScreenOutcome::Part(table));
-    }
-    let body = html! { (access::tabs("Jobs")) div data-live=(format!("{ADDRESS}?part=live")) data-every="3" { (table) } };
+    let body = html! { (access::tabs("Jobs")) (parts::live(ADDRESS, 3, table)) };
     Ok(Screen::new(NavSection::Access, "Access", body).call(call).into())
 }
 

@@ -52,7 +52,8 @@ pub fn namespace_of(path: &str, query: &FormData, form: &FormData) -> Option<Str
     }
 }
 
-fn go(to: &str) -> ScreenOutcome {
+/// Redirects without a message.
+pub fn go(to: &str) -> ScreenOutcome {
     ScreenOutcome::Redirect { to: to.to_owned(), message: String::new(), cookies: Vec::new() }
 }
 

@@ -97,21 +97,13 @@ fn buttons(rights: &PathCapabilities, ids: &[&str]) -> Markup {
 /// Never; unavailable data is omitted.
 pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
     let (replication, rights) = (ReplicationStatus::read(ctx).await, rights(ctx).await);
-    if !ctx.query.has("part") {
+    if !ctx.is_refresh() {
         let history_request = Request { method: "GET".to_owned(), uri: format!("/ui/{REMEMBERED}"), ..Request::default() };
         if let Some(response) = ctx.node.ask_active(history_request).await {
             ctx.ui.history.take(&response.body);
         }
     }
     let dr = ReplicationStatus::of_type(ctx, true).await;
-    let live = html! {
-        (alerts::draw(&replication, &dr))
-        @if !replication.is_alone() { (live(ctx, &replication, &rights)) }
-        (disaster::draw(&dr, ctx.node.now()))
-    };
-    if ctx.query.has("part") {
-        return Ok(ScreenOutcome::Part(live));
-    }
     let (first, rest): (&[&str], &[&str]) = match replication.mode() {
         // Without secondaries, the empty list already has the button that adds the first.
         "primary" if replication.known_secondaries().is_empty() => (&[], &["demote", "disable-primary"]),
@@ -122,7 +114,9 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
     let can_change = rest.iter().any(|id| may(&rights, id));
     let body = html! {
         @if replication.is_alone() && !dr.is_secondary() { (invitation(&rights)) }
-        @if !replication.is_alone() || dr.is_primary() || dr.is_secondary() { div data-live="/ui/replication?part=live" data-every="2" { (live) } }
+        (alerts::draw(&replication, &dr))
+        @if !replication.is_alone() { (links(ctx, &replication, &rights)) }
+        (disaster::draw(&dr, ctx.node.now()))
         @if can_change {
             (parts::card("Performance replication role", html! {
                 p { "A switchover moves the primary to another site while clients keep writing. Each action shows a preview first." }
@@ -142,7 +136,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         (false, false) => "Replication",
     };
     let status = if dr.is_secondary() { dr_path(STATUS) } else { STATUS.to_owned() };
-    Ok(Screen::new(NavSection::Sites, title, body).actions(actions).call(ApiCall::read(status)).into())
+    Ok(Screen::new(NavSection::Sites, title, parts::live("/ui/replication", 2, body)).actions(actions).call(ApiCall::read(status)).into())
 }
 
 /// Shows the other screens of this section.
@@ -174,8 +168,8 @@ fn invitation(rights: &PathCapabilities) -> Markup {
     }
 }
 
-/// Renders the part of the screen that updates automatically.
-fn live(ctx: &PageContext<'_>, replication: &ReplicationStatus, rights: &PathCapabilities) -> Markup {
+/// Renders the state of the links of performance replication.
+fn links(ctx: &PageContext<'_>, replication: &ReplicationStatus, rights: &PathCapabilities) -> Markup {
     let now = ctx.node.now();
     let (samples, events) = ctx.ui.history.all();
     html! {

@@ -23,10 +23,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         Ok(report) => draw(ctx, &report).await,
         Err(error) => health::unknown(ctx, error).await?,
     };
-    if ctx.query.has("part") {
-        return Ok(ScreenOutcome::Part(live));
-    }
-    let body = html! { div data-live=(format!("{ADDRESS}?part=live")) data-every="5" { (live) } };
+    let body = parts::live(ADDRESS, 5, live);
     let actions = html! { (parts::button(health::ADDRESS, "All findings")) (parts::button("/ui/replication", "Manage this site")) };
     Ok(Screen::new(NavSection::Sites, "All sites", body).actions(actions).call(ApiCall::read(health::REPORT)).into())
 }
@@ -73,7 +70,7 @@ fn settings_card(settings: &Settings, may_change: bool) -> Markup {
         "async" => "a failover can lose the last writes.",
         "sync" => "a write waits for a second site, if one is in sync.",
         "sync-strict" => "every acknowledged write is stored at two sites.",
-        _ => "this release doesn't know that level.",
+        _ => "this node doesn't know that level.",
     };
     let (failover, portable) = (settings.auto_failover, settings.portable_tokens);
     let content = html! {

@@ -37,17 +37,13 @@ struct ShareProgress<'c> {
 }
 
 impl ShareProgress<'_> {
-    /// Renders the form for one share, or the part of it that updates while others submit theirs.
-    fn show(&self, ctx: &PageContext<'_>, call: ApiCall) -> ScreenOutcome {
-        let progress = progress(self.provided, self.needed);
-        if ctx.query.has("part") {
-            return ScreenOutcome::Part(progress);
-        }
+    /// Renders the form for one share. The progress updates while others submit theirs.
+    fn show(&self, call: ApiCall) -> ScreenOutcome {
         let body = html! {
             section.card.form {
                 p.lead { (self.about) }
                 @if let Some(error) = self.error { (parts::notice(StatusStyle::Bad, html! { (error.text()) })) }
-                div data-live=(format!("{}?part=progress", self.at)) data-every="3" { (progress) }
+                (parts::live(self.at, 3, progress(self.provided, self.needed)))
                 form method="post" {
                     input type="hidden" name="nonce" value=(self.nonce);
                     (input::show(&Input::new("key", "Key share", InputKind::Secret).required(), None))
@@ -62,7 +58,7 @@ impl ShareProgress<'_> {
 
 /// Renders the form that starts an operation, unless the screen belongs to one that has ended since.
 fn begin(ctx: &PageContext<'_>, title: &str, about: &str, inputs: &[Input], (error, call): (Option<&ApiError>, ApiCall)) -> ScreenOutcome {
-    if ctx.query.has("part") {
+    if ctx.is_refresh() {
         return go(&format!("/ui/{}", ctx.path));
     }
     let body = html! {

@@ -121,5 +121,5 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         nonce: verifying.or_else(|| status["nonce"].as_str()).unwrap_or_default(),
         error: error.as_ref(),
     };
-    Ok(collecting.show(ctx, call))
+    Ok(collecting.show(call))
 }

@@ -79,9 +79,6 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         @else { p.progress { "Waiting to join the cluster." } }
         (list(&peers, &seals))
     };
-    if ctx.query.has("part") {
-        return Ok(ScreenOutcome::Part(live));
-    }
     let body = html! {
         section.card.form {
             p.lead { "A sealed node cannot decrypt its data. Each person can submit a key share from their own computer." @if !peers.is_empty() { " Each share is sent to all nodes of the cluster." } }
@@ -92,7 +89,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
             }
             @if provided > 0 && is_sealed(&seal) { form method="post" action="/ui/unseal" { button.quiet type="submit" name="reset" value="yes" { "Start over" } } }
         }
-        div data-live="/ui/unseal?part=progress" data-every="3" { (live) }
+        (parts::live("/ui/unseal", 3, live))
     };
     let title = if peers.is_empty() { "Unseal this node" } else { "Unseal the nodes" };
     Ok(Screen::new(NavSection::External, title, body).call(ApiCall::write("sys/unseal", json!({ "key": "…" }))).into())
