@@ -1,11 +1,8 @@
-//! Tests of the benchmark's own code: ledger, quantiles, HTTP framing, network simulation, lag computation, plot axes, TLS sessions and
-//! temporary folders.
+//! Tests of the benchmark's own code: ledger, quantiles, HTTP framing, network simulation, lag computation, plot axes and temporary folders.
 //!
 //! Compiles the files of the benchmark. Not here: the measurements (`make bench`).
 #![allow(dead_code, missing_docs, clippy::unwrap_used, reason = "tests, of some functions of each file")]
 
-#[path = "../benches/scoreboard/cluster/authority.rs"]
-mod authority;
 #[path = "../benches/scoreboard/page/axis.rs"]
 mod axis;
 #[path = "../benches/scoreboard/load/framing.rs"]
@@ -16,8 +13,6 @@ mod latencies;
 mod ledger;
 #[path = "../benches/scoreboard/wan/line.rs"]
 mod line;
-#[path = "../benches/scoreboard/load/plan.rs"]
-mod plan;
 #[path = "../benches/scoreboard/wan/pump.rs"]
 mod pump;
 #[path = "../benches/scoreboard/wan/relay.rs"]
@@ -26,8 +21,6 @@ mod relay;
 mod samples;
 #[path = "../benches/scoreboard/scratch.rs"]
 mod scratch;
-#[path = "../benches/scoreboard/load/tls.rs"]
-mod tls;
 
 /// Replacement for the module that the axes use.
 mod table {
@@ -257,11 +250,7 @@ mod load_tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("ledger");
         assert_eq!(Ledger::read(&path).unwrap(), Ledger::default());
-        let written = Ledger {
-            keys: vec![Entry { attempts: 3, acknowledged: 2, last_acknowledged: 2, contended: true }],
-            tokens: vec!["a".into()],
-            certificates: vec!["b".into()],
-        };
+        let written = Ledger { keys: vec![Entry { attempts: 3, acknowledged: 2, last_acknowledged: 2, contended: true }] };
         written.write(&path).unwrap();
         assert_eq!(Ledger::read(&path).unwrap(), written);
     }
@@ -328,58 +317,5 @@ mod scratch_tests {
         assert_ne!(scratch.subfolder("primary"), removed);
         scratch.sweep(0).unwrap();
         assert!(!lasting.exists());
-    }
-}
-
-mod tls_tests {
-    use std::sync::Arc;
-
-    use rustls::server::WebPkiClientVerifier;
-    use rustls::{RootCertStore, ServerConfig};
-    use rustls_pki_types::pem::PemObject;
-    use rustls_pki_types::{CertificateDer, PrivateKeyDer};
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    use tokio::net::TcpListener;
-    use tokio_rustls::TlsAcceptor;
-
-    use super::authority::{TestCertificate, issue_certificate};
-    use super::plan::Tls;
-    use super::tls::Dialer;
-
-    /// Starts a TLS server that requests a client certificate, and closes connections when its clients do.
-    async fn serve(certificate: &TestCertificate) -> String {
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_slice(certificate.authority.as_bytes()).unwrap()).unwrap();
-        let clients = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone()).build().unwrap();
-        let chain = vec![CertificateDer::from_pem_slice(certificate.certificate.as_bytes()).unwrap()];
-        let builder = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
-        let config = builder.with_client_cert_verifier(clients);
-        let config = config.with_single_cert(chain, PrivateKeyDer::from_pem_slice(certificate.key.as_bytes()).unwrap()).unwrap();
-        let (listener, acceptor) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), TlsAcceptor::from(Arc::new(config)));
-        let address = listener.local_addr().unwrap().to_string();
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                let Ok(mut stream) = acceptor.accept(stream).await else { continue };
-                let _ = stream.read(&mut [0]).await;
-                let _ = stream.shutdown().await;
-            }
-        });
-        address
-    }
-
-    #[tokio::test]
-    async fn a_session_is_resumed_only_if_requested() {
-        let certificate = issue_certificate().unwrap();
-        let address = serve(&certificate).await;
-        let tls = Tls { identity: Some(format!("{}{}", certificate.certificate, certificate.key)), authority: certificate.authority };
-        for resumes in [false, true] {
-            let dialer = Dialer::new(&tls, resumes).unwrap();
-            let mut resumed = Vec::new();
-            for _ in 0..3 {
-                resumed.push(dialer.open_and_close(&address).await.unwrap());
-            }
-            assert_eq!(resumed, [false, resumes, resumes]);
-        }
     }
 }

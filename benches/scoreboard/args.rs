@@ -8,7 +8,7 @@ const EXAMPLES: &str = "\
 Examples:
   make bench                                        everything: some hours
   make bench ARGS=\"--only kv-write --quick\"         one metric, one short round: is it working?
-  make bench ARGS=\"--only kv-read,tokens --rounds 7\"
+  make bench ARGS=\"--only transit,restart --rounds 7\"
   make bench ARGS=--list
   make bench ARGS=--publish                         the run of a release, about half an hour; then `make docs`";
 

@@ -72,16 +72,7 @@ fn flushes(device: &Path) -> Option<f64> {
 
 /// Returns the resident memory of a process in MiB.
 pub fn resident_mib(pid: u32) -> Option<f64> {
-    status_mib(pid, "VmRSS:")
-}
-
-/// Returns the highest resident memory of a process so far, in MiB.
-pub fn peak_resident_mib(pid: u32) -> Option<f64> {
-    status_mib(pid, "VmHWM:")
-}
-
-fn status_mib(pid: u32, key: &str) -> Option<f64> {
     let text = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let kib = text.lines().find_map(|line| line.strip_prefix(key))?.split_whitespace().next()?.parse::<f64>().ok()?;
+    let kib = text.lines().find_map(|line| line.strip_prefix("VmRSS:"))?.split_whitespace().next()?.parse::<f64>().ok()?;
     Some(kib / 1024.0)
 }

@@ -132,9 +132,7 @@ impl<'s> Session<'s> {
         self.stage.show_progress(&format!("{}: {}", system.name(), case.name));
         let plan = self.plan(case, crash)?;
         let (pids, device) = (self.cluster.pids(), self.stage.device.as_ref());
-        let active: Vec<u32> = self.cluster.servers()[self.cluster.active_index()?].pid().into_iter().collect();
         let (mut before, mut used) = (Counters::default(), Counters::default());
-        let (mut active_before, mut of_active) = (Counters::default(), Counters::default());
         let (mut own_before, mut own) = (OwnCounters::new(), OwnCounters::new());
         let (mut audited_before, mut audited, mut resident) = (0.0, 0.0, 0.0);
         let cluster = &mut self.cluster;
@@ -142,12 +140,10 @@ impl<'s> Session<'s> {
             match event {
                 Event::Measuring => {
                     (own_before, audited_before) = (cluster.own_counters(), cluster.audited_bytes());
-                    active_before = Counters::of(&active, None);
                     before = Counters::of(&pids, device);
                 }
                 Event::Measured => {
                     used = Counters::of(&pids, device).since(&before);
-                    of_active = Counters::of(&active, None).since(&active_before);
                     audited = cluster.audited_bytes() - audited_before;
                     let since = |(name, after)| Some((name, after - own_before.get(name)?));
                     own = cluster.own_counters().into_iter().filter_map(since).collect();
@@ -164,7 +160,6 @@ impl<'s> Session<'s> {
         let cores = std::thread::available_parallelism().map_or(1, usize::from) as f64;
         let mut turn = turn(system, case, &outcome, &used, &own, cores);
         turn.values.insert("resident MiB a node".into(), resident / f64::from(NODES));
-        turn.values.insert("active cpu %".into(), of_active.cpu_us / used.cpu_us.max(1.0) * 100.0);
         turn.values.insert("audit bytes".into(), audited / turn.values["completed"].max(1.0));
         self.turns.push(turn);
         Ok(self.turns.last().expect("just pushed"))

@@ -1,4 +1,4 @@
-//! TLS certificates for clients and servers: a certificate authority, and one P-256 certificate that both sides present.
+//! TLS certificates for the servers: a certificate authority, and one P-256 certificate that all nodes present.
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose};
 
@@ -22,10 +22,10 @@ pub fn issue_certificate() -> anyhow::Result<TestCertificate> {
     let authority = root.self_signed(&signing)?.pem();
 
     let key = KeyPair::generate()?;
-    let mut both = CertificateParams::new(vec!["127.0.0.1".to_owned()])?;
-    both.distinguished_name.push(DnType::CommonName, "bench");
-    both.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    both.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    let certificate = both.signed_by(&key, &Issuer::from_ca_cert_pem(&authority, signing)?)?.pem();
+    let mut server = CertificateParams::new(vec!["127.0.0.1".to_owned()])?;
+    server.distinguished_name.push(DnType::CommonName, "bench");
+    server.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    server.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    let certificate = server.signed_by(&key, &Issuer::from_ca_cert_pem(&authority, signing)?)?.pem();
     Ok(TestCertificate { authority, certificate, key: key.serialize_pem() })
 }

@@ -95,11 +95,11 @@ pub trait Cluster {
     /// # Errors
     /// If there is no active node within [`LONG`].
     fn target(&self) -> anyhow::Result<Target>;
-    /// Returns the address of the active node for TLS. Clients present a certificate, or none.
+    /// Returns the address of the active node for TLS.
     ///
     /// # Errors
     /// If there is no active node, or the system is not measured with TLS.
-    fn target_by_tls(&self, _shows_certificate: bool) -> anyhow::Result<Target> {
+    fn target_by_tls(&self) -> anyhow::Result<Target> {
         anyhow::bail!("{} is measured without TLS", self.system().name())
     }
     /// Returns the address of each node, in the order of the servers.

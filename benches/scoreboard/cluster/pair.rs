@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use coffer_testkit::cluster::{Client, performance};
+use coffer_testkit::cluster::performance;
 use serde_json::{Value, json};
 
 use super::vault::VaultCluster;
@@ -27,32 +27,10 @@ impl Pair {
     /// # Errors
     /// If a cluster does not start, or the secondary does not replicate.
     pub fn start(stage: &BenchContext) -> anyhow::Result<Self> {
-        Self::start_with(stage, "")
-    }
-
-    /// Starts both clusters with additional configuration.
-    ///
-    /// # Errors
-    /// See [`Self::start`].
-    pub fn start_with(stage: &BenchContext, lines: &str) -> anyhow::Result<Self> {
-        Self::start_sized(stage, lines, None)
-    }
-
-    /// Starts both clusters, the secondary with one node.
-    ///
-    /// # Errors
-    /// See [`Self::start`].
-    pub fn start_edge(stage: &BenchContext) -> anyhow::Result<Self> {
-        Self::start_sized(stage, "", Some(1))
-    }
-
-    fn start_sized(stage: &BenchContext, lines: &str, secondary_nodes: Option<u32>) -> anyhow::Result<Self> {
         stage.show_progress("start a primary and a secondary");
-        let cluster = |name: &str, nodes| {
-            let folder = stage.folders.subfolder(name);
-            coffer::start(&ClusterConfig { folder, name: name.into(), audit: false, lines: lines.into(), nodes })
-        };
-        let (primary, mut secondary) = (cluster("primary", None)?, cluster("secondary", secondary_nodes)?);
+        let cluster =
+            |name: &str| coffer::start(&ClusterConfig { folder: stage.folders.subfolder(name), name: name.into(), ..Default::default() });
+        let (primary, mut secondary) = (cluster("primary")?, cluster("secondary")?);
         let wan = Wan::start(&primary.cluster_addresses())?;
         enable_primary(&primary, &wan.doors);
         activate(&primary, &mut secondary, "bench")?;
@@ -95,25 +73,6 @@ impl Pair {
         })
     }
 
-    /// Checks that both clusters have equal data. Call it when no writes run.
-    ///
-    /// # Errors
-    /// If the data differs, or a cluster doesn't report its Merkle root.
-    pub fn must_be_equal(&self) -> anyhow::Result<()> {
-        let root = |api| performance::status(api)["merkle_root"].as_str().map(str::to_owned);
-        wait_for("equal hashes of all shared rows", LONG, || {
-            let (primary_root, secondary_root) = (root(self.primary.active().ok()?)?, root(self.secondary.active().ok()?)?);
-            (primary_root == secondary_root).then_some(())
-        })
-    }
-
-    /// Returns the number of streams that began with records, and of streams that began with a comparison, over all nodes of the primary
-    /// since they started.
-    pub fn streams(&self) -> (f64, f64) {
-        let counted = self.primary.nodes.iter().map(|node| streams_of(node));
-        counted.fold((0.0, 0.0), |(records, comparisons), of_one| (records + of_one.0, comparisons + of_one.1))
-    }
-
     /// Returns the size of the records that the primary retains for its secondaries.
     pub fn retained_bytes(&self) -> Option<f64> {
         self.primary.active().ok()?.metric("vault_logshipper_buffer_size")
@@ -131,10 +90,4 @@ pub fn activate(primary: &VaultCluster, secondary: &mut VaultCluster, id: &str) 
     // The secondary has adopted the primary's seal.
     secondary.keys.clone_from(&primary.keys);
     Ok(())
-}
-
-/// Returns the streams of one node, as [`Pair::streams`]. Zero if the node does not run.
-pub fn streams_of(node: &Client) -> (f64, f64) {
-    let counted = |name: &str| node.metric(name).unwrap_or_default();
-    (counted("vault_logshipper_streamWALs_guard_found"), counted("vault_logshipper_streamWALs_missing_guard"))
 }

@@ -80,7 +80,7 @@ impl VaultCluster {
     ///
     /// # Errors
     /// If a node does not start.
-    pub fn start_uninitialized(program: &Program, config: &ClusterConfig) -> anyhow::Result<Self> {
+    fn start_uninitialized(program: &Program, config: &ClusterConfig) -> anyhow::Result<Self> {
         fs::create_dir_all(&config.folder)?;
         let certified = issue_certificate()?;
         fs::write(config.folder.join("tls.crt"), &certified.certificate)?;
@@ -149,10 +149,9 @@ impl Cluster for VaultCluster {
     fn target(&self) -> anyhow::Result<Target> {
         Ok(Target::Vault { address: self.active()?.address.clone(), token: self.token.clone(), tls: None })
     }
-    fn target_by_tls(&self, shows_certificate: bool) -> anyhow::Result<Target> {
+    fn target_by_tls(&self) -> anyhow::Result<Target> {
         let index = self.active_index()?;
-        let identity = shows_certificate.then(|| format!("{}{}", self.certified.certificate, self.certified.key));
-        let tls = Some(Tls { authority: self.certified.authority.clone(), identity });
+        let tls = Some(Tls { authority: self.certified.authority.clone() });
         Ok(Target::Vault { address: self.tls_addresses[index].clone(), token: self.token.clone(), tls })
     }
     fn targets(&self) -> Vec<Target> {

@@ -1,7 +1,7 @@
 //! Client of the load generator, with the same operations for all systems.
 
 use super::etcd_client::EtcdClient;
-use super::plan::{Plan, RecordedValue, Target, Work};
+use super::plan::{Plan, Target};
 use super::postgres_client::PostgresClient;
 use super::vault_client::VaultClient;
 
@@ -58,7 +58,7 @@ impl Client {
     pub async fn touch(&mut self, key: u32, plan: &Plan) -> Result<(), Failure> {
         match self {
             Self::Vault(client) => client.touch(key, plan.value_bytes).await,
-            Self::Etcd(client) => client.read(key, plan.work == Work::ReadSerializable).await.map(drop),
+            Self::Etcd(client) => client.read(key).await.map(drop),
             Self::Postgres(client) => client.read(key).await.map(drop),
         }
     }
@@ -67,21 +67,13 @@ impl Client {
     pub async fn read(&mut self, key: u32) -> Result<Option<StoredSecret>, Failure> {
         match self {
             Self::Vault(client) => client.read(key).await,
-            Self::Etcd(client) => client.read(key, false).await,
+            Self::Etcd(client) => client.read(key).await,
             Self::Postgres(client) => client.read(key).await,
         }
     }
 
-    /// Opens a TLS connection and closes it.
-    pub async fn shake_hands(&self, is_resumed: bool) -> Result<(), Failure> {
-        match self {
-            Self::Vault(client) => client.shake_hands(is_resumed).await,
-            Self::Etcd(_) | Self::Postgres(_) => Err(Failure::Answer("this system is measured without TLS".into())),
-        }
-    }
-
-    /// Sends the request of the plan. Returns the part of the response that the ledger stores.
-    pub async fn call(&mut self) -> Result<(RecordedValue, String), Failure> {
+    /// Sends the request of the plan.
+    pub async fn call(&mut self) -> Result<(), Failure> {
         match self {
             Self::Vault(client) => client.call().await,
             Self::Etcd(_) | Self::Postgres(_) => Err(Failure::Answer("this system has no such request".into())),

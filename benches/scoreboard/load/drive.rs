@@ -10,7 +10,7 @@ use super::clients::{Client, Failure};
 use super::latencies::Latencies;
 use super::ledger::Ledger;
 use super::pace::Pacer;
-use super::plan::{Event, LoadModel, Outcome, Plan, RecordedValue, Work};
+use super::plan::{Event, LoadModel, Outcome, Plan, Work};
 use super::{readback, send};
 
 /// Maximum time to continue if the servers are not killed.
@@ -145,9 +145,8 @@ impl LoadClient {
             let result = match &self.shared.plan.work {
                 Work::Write => self.write(key).await,
                 Work::WriteOne => self.write(self.shared.plan.keys).await,
-                Work::Read | Work::ReadSerializable => self.client.touch(key, &self.shared.plan).await,
-                Work::Handshake { is_resumed } => self.client.shake_hands(*is_resumed).await,
-                _ => self.call().await,
+                Work::Read => self.client.touch(key, &self.shared.plan).await,
+                _ => self.client.call().await,
             };
             let now = Instant::now();
             // Open loop: count requests by their scheduled time, however late they were sent. Closed loop: count responses within the
@@ -177,17 +176,6 @@ impl LoadClient {
         let entry = &mut self.shared.ledger.borrow_mut().keys[key as usize];
         entry.acknowledged += 1;
         entry.last_acknowledged = attempt;
-        Ok(())
-    }
-
-    async fn call(&mut self) -> Result<(), Failure> {
-        let (keep, recorded) = self.client.call().await?;
-        let mut ledger = self.shared.ledger.borrow_mut();
-        match keep {
-            RecordedValue::Nothing => {}
-            RecordedValue::Token => ledger.tokens.push(recorded),
-            RecordedValue::Certificate => ledger.certificates.push(recorded),
-        }
         Ok(())
     }
 

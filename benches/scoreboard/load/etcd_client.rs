@@ -36,8 +36,8 @@ impl EtcdClient {
         Ok(())
     }
 
-    pub async fn read(&mut self, key: u32, serializable: bool) -> Result<Option<StoredSecret>, Failure> {
-        let request = RangeRequest { key: name(key), serializable };
+    pub async fn read(&mut self, key: u32) -> Result<Option<StoredSecret>, Failure> {
+        let request = RangeRequest { key: name(key) };
         self.grpc.ready().await.map_err(|error| Failure::Broken(format!("{error:?}")))?;
         let codec: tonic_prost::ProstCodec<RangeRequest, RangeResponse> = tonic_prost::ProstCodec::default();
         let response = self.grpc.unary(tonic::Request::new(request), RANGE, codec).await.map_err(|status| failure(&status))?;

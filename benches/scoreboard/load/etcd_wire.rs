@@ -18,9 +18,6 @@ pub struct PutResponse {}
 pub struct RangeRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub key: bytes::Bytes,
-    /// Read the state of this node without a quorum.
-    #[prost(bool, tag = "7")]
-    pub serializable: bool,
 }
 
 /// `etcdserverpb.RangeResponse`.

@@ -31,13 +31,10 @@ impl Entry {
     }
 }
 
-/// Writes of all keys, and issued tokens and certificates.
+/// Writes of all keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ledger {
     pub keys: Vec<Entry>,
-    pub tokens: Vec<String>,
-    /// Serial numbers of issued certificates.
-    pub certificates: Vec<String>,
 }
 
 impl Ledger {
@@ -52,8 +49,8 @@ impl Ledger {
         Ok(serde_json::from_str(&fs::read_to_string(path)?)?)
     }
 
+    /// # Errors
     /// If the file cannot be written.
-    /// If it cannot be written.
     pub fn write(&self, path: &Path) -> anyhow::Result<()> {
         Ok(fs::write(path, serde_json::to_string(self)?)?)
     }

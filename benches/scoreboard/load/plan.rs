@@ -29,8 +29,6 @@ impl Target {
 pub struct Tls {
     /// Certificate authority of the server, as PEM.
     pub authority: String,
-    /// Certificate and key of the clients as PEM, if they present one.
-    pub identity: Option<String>,
 }
 
 /// Kind of requests.
@@ -42,10 +40,6 @@ pub enum Work {
     WriteOne,
     /// Read existing keys.
     Read,
-    /// Read the state of the node without a quorum. Only etcd supports it.
-    ReadSerializable,
-    /// Open a TLS connection and close it, with or without session resumption.
-    Handshake { is_resumed: bool },
     /// Write every key once.
     Fill,
     /// Write every key once, in this folder of the KV store.
@@ -53,24 +47,14 @@ pub enum Work {
     /// Read everything in the ledger once, and compare.
     ReadBack,
     /// Send any request of the Vault API without a key.
-    Call { method: String, path: String, body: String, keep: RecordedValue },
+    Call { method: String, path: String, body: String },
 }
 
 impl Work {
-    /// Returns a request whose response is not recorded.
+    /// Returns a request of the Vault API.
     pub fn call(method: &str, path: &str, body: impl ToString) -> Self {
-        Self::Call { method: method.into(), path: path.into(), body: body.to_string(), keep: RecordedValue::Nothing }
+        Self::Call { method: method.into(), path: path.into(), body: body.to_string() }
     }
-}
-
-/// Part of a response that the ledger stores, to check it after a crash.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RecordedValue {
-    Nothing,
-    /// The issued token.
-    Token,
-    /// Serial number of a certificate from the mount `pki`.
-    Certificate,
 }
 
 /// Timing of requests.

@@ -4,19 +4,16 @@ use serde_json::Value;
 
 use super::clients::{Failure, StoredSecret};
 use super::http_client::HttpClient;
-use super::plan::{Plan, RecordedValue, Tls, Work};
+use super::plan::{Plan, Tls, Work};
 use super::tls::Dialer;
 use crate::cluster::vault::MOUNT;
 
 /// A client.
 pub struct VaultClient {
-    address: String,
-    dialer: Option<Dialer>,
     http: HttpClient,
     write: Template,
     read: Template,
     call: Vec<u8>,
-    keep: RecordedValue,
 }
 
 /// Request with placeholders for the numbers of key and attempt.
@@ -46,24 +43,12 @@ impl VaultClient {
         let path = format!("{MOUNT}/data/{folder}bench-{KEY_PLACEHOLDER}");
         let filler = "x".repeat(plan.value_bytes.saturating_sub(ATTEMPT_DIGITS));
         let body = format!("{{\"data\":{{\"value\":\"{ATTEMPT_PLACEHOLDER}{filler}\"}}}}");
-        let (call, keep) = match &plan.work {
-            Work::Call { method, path, body, keep } => (request(method, path, body), *keep),
-            _ => (String::new(), RecordedValue::Nothing),
-        };
-        let resumes = matches!(plan.work, Work::Handshake { is_resumed: true });
-        let dialer = tls.map(|tls| Dialer::new(tls, resumes)).transpose()?;
-        if let Some(dialer) = dialer.as_ref().filter(|_| resumes) {
-            // The first connection has no session to resume.
-            dialer.open_and_close(address).await?;
-        }
+        let call = if let Work::Call { method, path, body } = &plan.work { request(method, path, body) } else { String::new() };
         Ok(Self {
-            address: address.into(),
-            http: HttpClient::connect(address, dialer.clone()).await?,
-            dialer,
+            http: HttpClient::connect(address, tls.map(Dialer::new).transpose()?).await?,
             write: Template::new(&request("PUT", &path, &body)),
             read: Template::new(&request("GET", &path, "")),
             call: call.into_bytes(),
-            keep,
         })
     }
 
@@ -100,31 +85,9 @@ impl VaultClient {
         secret.map(Some).ok_or_else(|| Failure::Answer("another secret".into()))
     }
 
-    /// Opens another connection and closes it. Fails if session resumption is not as expected.
-    pub async fn shake_hands(&self, is_resumed: bool) -> Result<(), Failure> {
-        let dialer = self.dialer.as_ref().ok_or_else(|| Failure::Answer("TLS is not configured".into()))?;
-        let was_resumed = dialer.open_and_close(&self.address).await.map_err(|error| Failure::Answer(error.to_string()))?;
-        if was_resumed == is_resumed { Ok(()) } else { Err(Failure::Answer(format!("resumed: {was_resumed}"))) }
-    }
-
-    /// Sends the request of the plan. Returns the part of the response that the ledger stores.
-    pub async fn call(&mut self) -> Result<(RecordedValue, String), Failure> {
-        let response = self.http.exchange(&self.call).await?;
-        check_status(response.status)?;
-        let field = match self.keep {
-            RecordedValue::Nothing => return Ok((self.keep, String::new())),
-            RecordedValue::Token => "\"client_token\":\"",
-            RecordedValue::Certificate => "\"serial_number\":\"",
-        };
-        let text = std::str::from_utf8(response.body).unwrap_or_default();
-        let value = text.split_once(field).and_then(|(_, rest)| rest.split_once('"'));
-        value.map(|(value, _)| (self.keep, value.to_owned())).ok_or_else(|| Failure::Answer(format!("no {field} in the response")))
-    }
-
-    /// Reports whether the holder of `token` can read `path`.
-    pub async fn finds(&mut self, address: &str, path: &str, token: &str) -> Result<bool, Failure> {
-        let request = format!("GET /v1/{path} HTTP/1.1\r\nHost: {address}\r\nX-Vault-Token: {token}\r\n\r\n");
-        Ok(self.http.exchange(request.as_bytes()).await?.status == 200)
+    /// Sends the request of the plan.
+    pub async fn call(&mut self) -> Result<(), Failure> {
+        check_status(self.http.exchange(&self.call).await?.status)
     }
 }
 

@@ -70,7 +70,7 @@ fn measure(stage: &BenchContext) -> anyhow::Result<Vec<CaseRun>> {
     api.must("POST", "sys/namespaces/quiet", &root, &json!({}))?;
     api.must("POST", "quiet/sys/mounts/kv", &root, &json!({"type": "kv-v2"}))?;
     api.must("POST", "quiet/kv/data/read", &root, &secret)?;
-    let (target, term) = (session.cluster.target_by_tls(false)?, || session.cluster.term().context("read the term"));
+    let (target, term) = (session.cluster.target_by_tls()?, || session.cluster.term().context("read the term"));
     let first_term = term()?;
     let quiet = [Work::call("GET", "quiet/kv/data/read", ""), Work::call("POST", "quiet/kv/data/written", secret)]
         .map(|work| Plan { work, ..stage.write_plan(target.clone(), LoadModel::Open { rate: QUIET_RATE }, 4) });

@@ -1,4 +1,4 @@
-//! Metrics 23 and 41: how restart time, latency and memory depend on the number of stored secrets, certificates and leases.
+//! Metric 23: how restart time, latency and memory depend on the number of stored secrets, certificates and leases.
 //!
 //! Each size has a new cluster of one node: all nodes store the same rows, and three would need three times the disk and time.
 
@@ -18,12 +18,14 @@ use crate::cluster::{Cluster, ClusterConfig, System, coffer};
 use crate::counters::resident_mib;
 use crate::load::generator::{fill, generate};
 use crate::load::latencies::quantile;
-use crate::load::plan::{Plan, RecordedValue, Work};
+use crate::load::plan::{Plan, Work};
 use crate::metric::Metric;
 use crate::result::{CaseRun, MetricResult, TableRow};
 use crate::rounds::{Rounds, once};
 use crate::stage::BenchContext;
 
+/// Numbers of secrets, and of certificates. There is one lease for ten secrets.
+const SIZES: [u32; 2] = [100_000, 1_000_000];
 const SIZES_QUICK: [u32; 2] = [2_000, 20_000];
 const FILL_CLIENTS: u32 = 256;
 /// Certificates and leases are created in intervals of this duration until there are enough.
@@ -33,30 +35,20 @@ const REQUESTS: [&str; 5] = ["read of a random secret", "page of 1,000 names", "
 const RESIDENT_AFTER_LOAD: &str = "resident MiB after the load";
 const DISK: &str = "GiB on disk";
 
-pub struct Growth {
-    number: u8,
-    name: &'static str,
-    /// Numbers of secrets, and of certificates. There is one lease for ten secrets.
-    sizes: [u32; 2],
-}
-
-impl Growth {
-    pub const MILLION: Self = Self { number: 23, name: "growth", sizes: [100_000, 1_000_000] };
-    pub const TEN_MILLION: Self = Self { number: 41, name: "growth-large", sizes: [100_000, 10_000_000] };
-}
+pub struct Growth;
 
 impl Metric for Growth {
     fn number(&self) -> u8 {
-        self.number
+        23
     }
     fn name(&self) -> &'static str {
-        self.name
+        "growth"
     }
     fn title(&self) -> &'static str {
         "growth: one node with N secrets, N certificates and N/10 leases; latency of one client"
     }
     fn run(&self, stage: &BenchContext) -> anyhow::Result<MetricResult> {
-        let sizes = if stage.settings.quick { SIZES_QUICK } else { self.sizes };
+        let sizes = if stage.settings.quick { SIZES_QUICK } else { SIZES };
         let rounds = once(stage, &[System::Coffer], |_| sizes.into_iter().map(|size| measure(stage, size)).collect())?;
         Ok(MetricResult { lines: sizes.into_iter().flat_map(|size| rows(&rounds, size, sizes[0])).collect(), ..rounds.measured() })
     }
@@ -96,16 +88,14 @@ fn measure(stage: &BenchContext, size: u32) -> anyhow::Result<CaseRun> {
     stage.show_progress(&format!("{size} secrets"));
     fill(cluster.target()?, FILL_CLIENTS, size, stage.settings.value_bytes)?;
     let leases = create(stage, &cluster, "leases", create_token(), size / 10)?;
-    let certificates = create(stage, &cluster, "certificates", issue("stored", RecordedValue::Nothing), size)?;
+    let certificates = create(stage, &cluster, "certificates", issue("stored"), size)?;
     let fill_seconds = began.elapsed().as_secs_f64();
     let resident_before = resident(&cluster)?;
 
     let mut run = CaseRun { case: case(size), ..restart(stage, &mut cluster)? };
     let path = format!("{MOUNT}/metadata?after=bench-{:08}&limit=1000", size / 2);
-    let list = Work::Call { method: "LIST".into(), path, body: String::new(), keep: RecordedValue::Nothing };
-    for (request, work) in
-        REQUESTS.into_iter().zip([Work::Read, list, Work::Write, create_token(), issue("stored", RecordedValue::Nothing)])
-    {
+    let list = Work::Call { method: "LIST".into(), path, body: String::new() };
+    for (request, work) in REQUESTS.into_iter().zip([Work::Read, list, Work::Write, create_token(), issue("stored")]) {
         stage.show_progress(&format!("{}: {request}", case(size)));
         let plan = Plan { clients: 1, warm_up_seconds: stage.settings.warm_up_seconds, ..plan(stage, &cluster, work, size)? };
         let outcome = generate(&plan, |_| Ok(()))?;

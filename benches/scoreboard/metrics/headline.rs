@@ -5,7 +5,7 @@ use serde_json::json;
 use super::certificates::{create_authority, issue};
 use crate::cluster::System;
 use crate::load::generator::fill_folder;
-use crate::load::plan::{LoadModel, RecordedValue, Work};
+use crate::load::plan::{LoadModel, Work};
 use crate::metric::Metric;
 use crate::result::{CaseRun, MetricResult};
 use crate::rounds::slowly;
@@ -45,7 +45,7 @@ fn cases() -> [Case; 7] {
         ("lists of 2,000 names", Work::call("GET", "kv/metadata/listed?list=true", ""), 4),
         ("transit encryptions", Work::call("POST", "transit/encrypt/bench", json!({ "plaintext": plaintext })), 64),
         ("AppRole logins", Work::call("POST", "auth/approle/login", json!({"role_id": "bench", "secret_id": "bench"})), 64),
-        ("certificates", issue("bench", RecordedValue::Nothing), 64),
+        ("certificates", issue("bench"), 64),
         ("writes of one KV secret", Work::WriteOne, 64),
         ("KV writes", Work::Write, 64),
     ]
@@ -67,7 +67,7 @@ fn measure(stage: &BenchContext, system: System) -> anyhow::Result<Vec<CaseRun>>
         api.must("POST", path, &root, &body)?;
     }
     fill_folder(session.cluster.target()?, "listed/", 64, KEYS, stage.settings.value_bytes)?;
-    session.targets = vec![session.cluster.target_by_tls(false)?];
+    session.targets = vec![session.cluster.target_by_tls()?];
     let [others @ .., writes] = cases();
     for case in &others {
         anyhow::ensure!(session.measure(case)?.values["audit bytes"] > 0.0, "{} were not audited", case.name);

@@ -11,7 +11,7 @@ use crate::cluster::{Cluster, LONG, System, wait_for};
 use crate::counters::resident_mib;
 use crate::load::generator::generate;
 use crate::load::latencies::quantile;
-use crate::load::plan::{LoadModel, Plan, RecordedValue, Target, Work};
+use crate::load::plan::{LoadModel, Plan, Target, Work};
 use crate::metric::Metric;
 use crate::result::{CaseRun, Measurement, MetricResult, TableRow};
 use crate::rounds::slowly;
@@ -127,7 +127,7 @@ fn leases(stage: &BenchContext, cluster: &dyn Cluster, count: u32) -> anyhow::Re
 
 /// Returns the request for a service token, which has a lease.
 pub(super) fn create_token() -> Work {
-    Work::Call { method: "POST".into(), path: "auth/token/create".into(), body: TOKEN.into(), keep: RecordedValue::Nothing }
+    Work::Call { method: "POST".into(), path: "auth/token/create".into(), body: TOKEN.into() }
 }
 
 /// Returns a plan without warm-up and ledger.

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::kv_write::clients;
 use crate::cluster::System;
-use crate::load::plan::{LoadModel, RecordedValue, Work};
+use crate::load::plan::{LoadModel, Work};
 use crate::metric::Metric;
 use crate::result::{CaseRun, MetricResult};
 use crate::rounds::interleaved;
@@ -59,12 +59,7 @@ fn turn(stage: &BenchContext, system: System) -> anyhow::Result<Vec<CaseRun>> {
     let text = format!("{}==", "A".repeat(TEXT_LETTERS - 2));
     let encrypt = |name: String, count: u32, body: serde_json::Value| Case {
         name,
-        work: Work::Call {
-            method: "POST".into(),
-            path: "transit/encrypt/bench".into(),
-            body: body.to_string(),
-            keep: RecordedValue::Nothing,
-        },
+        work: Work::Call { method: "POST".into(), path: "transit/encrypt/bench".into(), body: body.to_string() },
         clients: count,
         pace: LoadModel::Closed,
     };

@@ -10,7 +10,7 @@ use crate::table::short;
 /// Name and value of a column.
 type Column = (&'static str, fn(&Probe) -> f64);
 
-const COLUMNS: [Column; 9] = [
+const COLUMNS: [Column; 8] = [
     ("fdatasync p10 µs", |probe| probe.sync_p10_us),
     ("p50 µs", |probe| probe.sync_p50_us),
     ("p99 µs", |probe| probe.sync_p99_us),
@@ -18,7 +18,6 @@ const COLUMNS: [Column; 9] = [
     ("round trip µs", |probe| probe.round_trip_us),
     ("echo cpu µs", |probe| probe.echo_cpu_us),
     ("seal cpu µs", |probe| probe.seal_cpu_us),
-    ("sign cpu µs", |probe| probe.sign_cpu_us),
     ("get cpu µs", |probe| probe.get_cpu_us),
 ];
 

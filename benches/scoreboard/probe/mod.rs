@@ -5,7 +5,6 @@
 
 pub mod disk;
 mod echo;
-mod keys;
 mod loopback;
 mod seal;
 mod store;
@@ -36,35 +35,16 @@ pub struct Probe {
     pub echo_cpu_us: f64,
     /// Encryption of 256 bytes with Coffer's method.
     pub seal_cpu_us: f64,
-    /// Decryption of 256 bytes.
-    pub open_cpu_us: f64,
     /// Read of a row through Coffer's storage.
     pub get_cpu_us: f64,
-    /// One bcrypt hash of cost 10, as for a password check.
-    pub bcrypt_cpu_us: f64,
-    /// Creation of a P-256 key, and a signature.
-    pub key_cpu_us: f64,
-    pub sign_cpu_us: f64,
-    /// One side of an X25519 key exchange.
-    pub exchange_cpu_us: f64,
     /// Write of a row through Coffer's storage, in its own batch and without a sync.
     pub put_cpu_us: f64,
 }
 
 impl Probe {
-    /// Returns the minimum CPU time of a read: HTTP, the rows of token and secret, and decrypting both.
-    pub fn read_cpu_us(&self) -> f64 {
-        self.echo_cpu_us + 2.0 * self.get_cpu_us + 2.0 * self.open_cpu_us
-    }
-
     /// Returns the minimum CPU time of a replicated write on all three nodes: HTTP, two encryptions, and a row per node.
     pub fn write_cpu_us(&self) -> f64 {
         self.echo_cpu_us + 2.0 * self.seal_cpu_us + 3.0 * self.put_cpu_us
-    }
-
-    /// Returns the minimum CPU time of a certificate for a new P-256 key, without storing it.
-    pub fn certificate_cpu_us(&self) -> f64 {
-        self.echo_cpu_us + self.key_cpu_us + self.sign_cpu_us
     }
 
     /// Describes the first value that differs from `other` by more than the factor [`DIFFERENCE_MAX`]. `None` if there is none.
@@ -93,9 +73,7 @@ pub fn run(folder: &Path) -> anyhow::Result<()> {
     disk::probe(folder.path(), Duration::from_millis(500), &mut probe)?;
     probe.round_trip_us = loopback::probe(2000)?;
     probe.echo_cpu_us = echo::probe(Duration::from_millis(300))?;
-    (probe.seal_cpu_us, probe.open_cpu_us) = seal::probe(20_000)?;
-    keys::probe(500, &mut probe)?;
-    probe.bcrypt_cpu_us = seal::password(3)?;
+    probe.seal_cpu_us = seal::probe(20_000)?;
     (probe.get_cpu_us, probe.put_cpu_us) = store::probe(folder.path(), 10_000)?;
     println!("{}", serde_json::to_string(&probe)?);
     Ok(())

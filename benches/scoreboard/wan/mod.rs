@@ -60,11 +60,6 @@ impl Wan {
         self.ask(&RelayCommand::Line(LinkModel { delay: one_way, bytes_per_s: 0, loss }))
     }
 
-    /// Sets the one-way delay and the bandwidth.
-    pub fn become_slow(&mut self, one_way: Duration, bytes_per_s: u64) -> anyhow::Result<Counts> {
-        self.ask(&RelayCommand::Line(LinkModel { delay: one_way, bytes_per_s, loss: 0.0 }))
-    }
-
     pub fn cut(&mut self) -> anyhow::Result<Counts> {
         self.ask(&RelayCommand::Cut)
     }
