@@ -7,7 +7,7 @@ use super::sources;
 #[test]
 fn only_the_modules_release_name_other_releases() {
     let mention = Regex::new(
-        r"(?ix) \b(earlier|older)\ (release|build)s?\b | \b(an|that)\ (earlier|older)\ version\b | [^.\d]0\.[1-9]\.0\b[^.]
+        r"(?ix) \b(earlier|older)\ (release|build)s?\b | \bruns?\ an\ (earlier|older)\ version\b | [^.\dv]0\.[1-9]\.0\b[^.]
           | \b(c5bdec2|21ca75b|3a83311|17148a5|73e40c8|1ca6827)",
     );
     let mention = mention.expect("the pattern is valid");

@@ -86,7 +86,7 @@ impl MountConfig {
     pub const TRIM_SLASHES: &str = "trim_request_trailing_slashes";
     /// Flag: the mount can't be disabled, and its namespace can't be deleted.
     pub const DELETION_PROTECTION: &str = "deletion_protection";
-    /// The list with the name of the key that signs the mount's identity tokens. Earlier releases keep unknown lists when they tune.
+    /// The list with the name of the key that signs the mount's identity tokens.
     pub const IDENTITY_TOKEN_KEY: &str = "identity_token_key";
 
     /// Returns the name of a key at `identity/oidc/key`.

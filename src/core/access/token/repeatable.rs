@@ -57,7 +57,7 @@ impl RepeatableLogin<'_> {
     }
 
     fn token(&self, salt: &str) -> Secret<String> {
-        let message = Secret::new([self.request.expose(), salt].concat());
+        let message = Secret::new([self.request.expose().as_str(), salt].concat());
         let digits = Secret::new(self.key.sign_hex(message.expose().as_bytes()));
         let prefixed = Secret::new([id::SERVICE_PREFIX, &digits.expose()[..TOKEN_DIGITS]].concat());
         Secret::new(self.portable_id(prefixed.expose()))

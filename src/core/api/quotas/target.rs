@@ -46,7 +46,7 @@ fn unsuitable(path: &str) -> String {
     format!("Mount path {path:?} is not a valid auth method and therefore unsuitable for use with role-based quotas")
 }
 
-/// Returns the response to a write. Earlier releases have accepted `inheritable` for a mount, so it is not refused.
+/// Returns the response to a write. `inheritable` on the quota of a mount is deprecated, and only warns.
 pub(super) fn written(api: &QuotasApi, target: &QuotaTarget, is_inheritable: bool) -> Result<Reply, EngineError> {
     let is_namespace = target.mount.is_empty() || api.mounts.namespaces()?.at(&target.mount).is_some();
     if is_inheritable && !is_namespace {
