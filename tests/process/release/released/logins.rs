@@ -2,15 +2,15 @@
 
 use std::path::Path;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::support::portable::{
     add_app_role, enable, log_in, log_in_with_key, lookup, new_secret_id, revoke_and_sweep, token_in, wait_until_invalid,
 };
 use crate::support::sync_replication::check;
 use crate::support::upgrade::released;
-use coffer_testkit::cluster::Cluster;
 use coffer_testkit::cluster::performance::{activate, enable_primary, wait_until_equal};
+use coffer_testkit::cluster::{Cluster, Node};
 
 /// Returns a primary and its secondary. The site `released_site` runs the released build.
 fn start_mixed_pair(folder: &Path, released_site: usize) -> [Cluster; 2] {
@@ -36,7 +36,7 @@ fn either_build_serves_the_repetition_of_a_login_at_the_other() {
         let admin = log_in(sites[1].active());
         sites[1].active().put_ok("sys/policies/acl/forwarded", &admin, &json!({"policy": "# empty"}));
         add_app_role(&sites[1]);
-        let repeat = |[from, to]: [_; 2], path, login| {
+        let repeat = |[from, to]: [&Node; 2], path: &str, login: Value| {
             let token = token_in(&log_in_with_key(from, path, &login).unwrap().1);
             wait_until_equal(sites[0].active(), sites[1].active());
             (token, log_in_with_key(to, path, &login))
