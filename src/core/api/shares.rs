@@ -49,7 +49,14 @@ const BEGIN_REKEY: Fields = Fields::Open(&[&[
         .with_default("false"),
 ]]);
 const NONCE: Field = Field::new("nonce", FieldType::Text, "Nonce of the operation, which its status contains.");
-const SHARE: Fields = Fields::Open(&[&[Field::new("key", FieldType::Text, "Key share. Required."), NONCE]]);
+const KEY: Field = Field::new("key", FieldType::Text, "Key share. Required.");
+const SHARE: Fields = Fields::Open(&[&[KEY, NONCE]]);
+const REKEY_SHARE: Fields = Fields::Open(&[&[
+    KEY,
+    NONCE,
+    Field::new("require_verification", FieldType::Flag, "If this key share is the last required one: as in rekey/init.")
+        .with_default("false"),
+]]);
 const CANCEL: Fields = Fields::Open(&[&[NONCE]]);
 
 const fn endpoint(
@@ -143,7 +150,7 @@ const fn rekey(access: Access) -> [Endpoint; 14] {
             "Enters one of the current key shares. The last required one returns the new key shares.",
             AsyncHandler(|api, call, txn| once(txn, api.rekey_share(call))),
         )
-        .fields(SHARE)
+        .fields(REKEY_SHARE)
         .access(access)
         .id("rekey-attempt-update"),
         endpoint(
@@ -185,7 +192,7 @@ const fn rekey(access: Access) -> [Endpoint; 14] {
             .fields(CANCEL)
             .access(access),
         recovery("rekey-recovery-key/update", &[Update], AsyncHandler(|api, call, txn| once(txn, api.of_recovery(api.rekey_share(call)))))
-            .fields(SHARE)
+            .fields(REKEY_SHARE)
             .access(access),
         recovery("rekey-recovery-key/verify", &[Read], AsyncHandler(|api, _, txn| once(txn, api.of_recovery(api.verify_status()))))
             .access(access),

@@ -316,6 +316,9 @@ impl Seal {
             self.progress().rekey = None;
             return Ok(RekeyResponse::done(nonce, &[], &plan, None));
         }
+        if let Some(attempt) = self.progress().rekey.as_mut() {
+            attempt.must_verify |= request.require_verification;
+        }
         self.issue_shares(Some(old), config, nonce, &plan).await
     }
 

@@ -11,7 +11,7 @@ use coffer_state_machine::{Batch, Command, Op};
 use coffer_types::{RowKey, Secret, Timestamp};
 
 fn share(key: &str, nonce: &str) -> ShareRequest {
-    ShareRequest { key: Some(key.to_owned()), nonce: nonce.to_owned() }
+    ShareRequest { key: Some(key.to_owned()), nonce: nonce.to_owned(), ..ShareRequest::default() }
 }
 
 #[tokio::test]

@@ -42,6 +42,8 @@ pub struct ShareRequest {
     pub key: Option<String>,
     /// Nonce of the operation.
     pub nonce: String,
+    /// Whether the new shares must be verified, if this share completes a rekey.
+    pub require_verification: bool,
 }
 
 impl fmt::Debug for ShareRequest {

@@ -106,7 +106,8 @@ async fn a_cluster_that_unseals_itself_has_recovery_shares() {
     );
 
     let started = node.seal.generate_root_start(&GenerateRootRequest::default()).unwrap();
-    let share = |n: usize| ShareRequest { key: Some(answer.recovery_keys[n].clone()), nonce: started.nonce.clone() };
+    let share =
+        |n: usize| ShareRequest { key: Some(answer.recovery_keys[n].clone()), nonce: started.nonce.clone(), ..ShareRequest::default() };
     node.seal.generate_root_update(&share(0)).await.unwrap();
     let done = node.seal.generate_root_update(&share(2)).await.unwrap();
     assert!(node.has(&token_row(decode_token(&done.encoded_token, &started.otp).unwrap().expose())));
@@ -249,7 +250,7 @@ async fn recovery_shares_and_the_key_are_replaced_apart() {
         let stored = node.seal.auto_seal().unwrap().unwrap().kept;
         let request = RekeyRequest { secret_shares: 1, secret_threshold: 1, target, ..RekeyRequest::default() };
         let nonce = node.seal.rekey_start(&request).await.unwrap().nonce;
-        let share = |n: usize| ShareRequest { key: Some(old.recovery_keys[n].clone()), nonce: nonce.clone() };
+        let share = |n: usize| ShareRequest { key: Some(old.recovery_keys[n].clone()), nonce: nonce.clone(), ..ShareRequest::default() };
         node.seal.rekey_update(&share(0)).await.unwrap();
         let RekeyResponse::Done { keys, .. } = node.seal.rekey_update(&share(1)).await.unwrap() else { panic!("two are enough") };
         (keys, stored != node.seal.auto_seal().unwrap().unwrap().kept)
