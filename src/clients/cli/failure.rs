@@ -41,6 +41,11 @@ impl Failure {
         }
         self
     }
+    /// Appends a paragraph with the consequence or the remedy.
+    #[must_use]
+    pub fn with_advice(self, advice: &str) -> Self {
+        Self { text: format!("{}\n\n{advice}", self.text), ..self }
+    }
 }
 
 /// Result of a command: exit code, or failure.

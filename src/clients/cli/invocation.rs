@@ -17,10 +17,11 @@ use super::command::Command;
 use super::config::{Connection, Format};
 use super::explain::OutputOnly;
 use super::failure::{Failure, Outcome};
+use super::output::stdout::Stdout;
 use super::output::value::go_text;
 use super::output::{json, screen, secret, table, yaml};
 use super::{LocalTools, time_flags};
-use super::{input, named_file, route};
+use super::{fields, input, named_file, route};
 use coffer_types::point_in_time::AT_HEADER;
 
 /// Maximum line length of wrapped text.
@@ -38,6 +39,8 @@ pub struct Invocation {
     pub format: Format,
     /// Functions that don't use the API.
     pub local: LocalTools,
+    /// Standard output, which is checked when the command ends.
+    pub stdout: Stdout,
     /// Whether the command created a client.
     has_client: bool,
     /// Whether a file of the command goes to standard output.
@@ -61,6 +64,7 @@ impl Invocation {
             parsed,
             format,
             local,
+            stdout: Stdout::default(),
             has_client: false,
             is_stdout_reserved: false,
             notices: Arc::default(),
@@ -199,8 +203,12 @@ impl Invocation {
         if self.is_stdout_reserved {
             return self.warn(text);
         }
-        // The reader may have closed the pipe (`| head`).
-        let _ = writeln!(std::io::stdout(), "{}", screen::out(text));
+        self.stdout.write(&format!("{text}\n"));
+    }
+    /// Prints a value that scripts read into a variable. A newline follows only on a terminal.
+    fn print_bare(&self, text: &str) {
+        let end = if std::io::stdout().is_terminal() { "\n" } else { "" };
+        self.stdout.write(&format!("{text}{end}"));
     }
     /// Prints a message for people. Does nothing for structured output.
     pub fn print_message(&self, text: &str) {
@@ -214,7 +222,11 @@ impl Invocation {
     }
     /// Prints a structured value without sorting it.
     pub fn print_structured(&self, value: &Value) {
-        self.print(&if self.format == Format::Yaml { yaml::document(value) } else { json::pretty(value) });
+        self.print(&self.structured(value));
+    }
+    /// Returns a value as JSON or YAML.
+    pub fn structured(&self, value: &Value) -> String {
+        if self.format == Format::Yaml { yaml::document(value) } else { json::pretty(value) }
     }
     /// Prints the server's warnings, also with `-field`. Structured output contains them.
     pub fn warn_of(&self, envelope: &Map<String, Value>) {
@@ -236,6 +248,9 @@ impl Invocation {
     pub fn show_secret(&self, envelope: &Map<String, Value>) -> Outcome {
         let enveloped = enveloped(envelope);
         let envelope = &*enveloped;
+        if is_wrapped_or_leased(envelope) {
+            self.stdout.expect_one_time_secret();
+        }
         self.warn_of(envelope);
         if let Some(name) = self.text("field") {
             return self.show_field(secret::field(envelope, name), name);
@@ -249,6 +264,14 @@ impl Invocation {
             }
         }
         Ok(0)
+    }
+    /// Like [`Self::show_secret`], for a response that the server returns only once.
+    ///
+    /// # Errors
+    /// If the requested field is missing.
+    pub fn show_one_time_secret(&self, envelope: &Map<String, Value>) -> Outcome {
+        self.stdout.expect_one_time_secret();
+        self.show_secret(envelope)
     }
     /// Prints the members of an object, as a table or structured.
     pub fn show_members(&self, members: &Map<String, Value>) {
@@ -265,9 +288,9 @@ impl Invocation {
     pub fn show_field(&self, value: Option<Value>, name: &str) -> Outcome {
         let value = value.ok_or_else(|| Failure::local(format!("Field {name:?} not present in secret")))?;
         match self.format {
-            Format::Json => print_bare(&json::pretty(&json::sorted(&value))),
+            Format::Json => self.print_bare(&json::pretty(&json::sorted(&value))),
             Format::Yaml => self.print(&yaml::document(&value)),
-            _ => print_bare(&go_text(&value)),
+            _ => self.print_bare(&go_text(&value)),
         }
         Ok(0)
     }
@@ -299,12 +322,10 @@ impl Invocation {
     }
 }
 
-/// Prints a value that scripts read into a variable. A newline follows only on a terminal.
-fn print_bare(text: &str) {
-    let mut out = std::io::stdout();
-    let end = if out.is_terminal() { "\n" } else { "" };
-    let _ = write!(out, "{}{end}", screen::out(text));
-    let _ = out.flush();
+/// Reports whether a response has a wrapping token or a dynamic secret, which no later call returns.
+fn is_wrapped_or_leased(envelope: &Map<String, Value>) -> bool {
+    let has = |name: &str| envelope.get(name).is_some_and(Value::is_object);
+    has("wrap_info") || has("data") && !fields::text(envelope, "lease_id").is_empty()
 }
 
 /// Indents text by two blanks. Lines have the length of those of Vault's command line.

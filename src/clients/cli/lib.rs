@@ -67,8 +67,8 @@ use invocation::Invocation;
 pub use invocation::members_of;
 pub use migrate::TranslateBackup;
 pub use named_file::{InputFile, regular_file_at};
-use output::screen;
 pub use output::{json, value::go_text, yaml};
+use output::{screen, stdout::Stdout};
 pub use recover::{Recover, Recovery};
 pub use route::clean_path;
 pub use sites::Sites;
@@ -105,17 +105,24 @@ pub fn run(args: Vec<String>, local: LocalTools) -> ExitCode {
         let _ = std::io::stdout().write_all(complete::completions(&line, std::env::var("COMP_SEPARATOR").ok().as_deref()).as_bytes());
         return ExitCode::SUCCESS;
     }
-    match dispatch(&program, words, local) {
+    match dispatch(&program, words, local).or_else(print_early_result) {
         Ok(code) => ExitCode::from(code),
         Err(failure) => {
-            if failure.is_output {
-                let _ = writeln!(std::io::stdout(), "{}", screen::out(&failure.text));
-            } else if !failure.text.is_empty() {
+            if !failure.text.is_empty() {
                 let _ = writeln!(std::io::stderr(), "{}", screen::err(&failure.text));
             }
             ExitCode::from(failure.code)
         }
     }
+}
+
+fn print_early_result(failure: Failure) -> Outcome {
+    if !failure.is_output {
+        return Err(failure);
+    }
+    let stdout = Stdout::default();
+    stdout.write(&format!("{}\n", failure.text));
+    stdout.check().map(|()| failure.code)
 }
 
 fn dispatch(program: &str, words: &[String], local: LocalTools) -> Outcome {
@@ -161,5 +168,6 @@ fn run_command(program: &str, command: &'static command::Command, parsed: Parsed
     invocation.show_retention();
     let code = invocation.show_deferred().unwrap_or(outcome)?;
     invocation.check_printed()?;
+    invocation.stdout.check()?;
     Ok(code)
 }

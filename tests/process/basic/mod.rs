@@ -21,6 +21,7 @@ mod folders;
 mod injector;
 mod listeners;
 mod local_rows;
+mod lost_output;
 mod manual;
 mod migrate;
 mod named_files;

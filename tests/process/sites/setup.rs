@@ -216,6 +216,16 @@ fn an_interrupted_activation_discards_only_its_own_cluster() {
 }
 
 #[test]
+fn keys_and_invitations_that_were_not_written_fail_the_command() {
+    let operator = Operator::new(2);
+    let setup = "ssh $m0 sudo coffer setup -site=eu -address=$m0 -admin=admin -key-shares=1";
+    operator.fails(&format!("{setup} >/dev/full"), "Error writing to standard output … Run this command again");
+    operator.prints(&format!("{setup} >keys; mv $d0/.config . && login"), "Discarding the empty cluster … Success!");
+    operator.fails("coffer site invite us $m1 >/dev/full", "Error writing to standard output");
+    operator.prints("coffer site invite us $m1 >us; join $m1 us", "is a node of the site");
+}
+
+#[test]
 fn a_cluster_that_an_operator_has_initialized_is_never_discarded() {
     let operator = Operator::new(1);
     let setup = "ssh $m0 sudo coffer setup -site=eu -address=$m0";

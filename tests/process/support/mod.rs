@@ -37,6 +37,7 @@ pub mod portable;
 pub mod relay;
 pub mod roles;
 pub mod root_rotation;
+pub mod scripted_server;
 pub mod scripts;
 pub mod small_disk;
 pub mod snapshots;

@@ -196,8 +196,11 @@ fn write(run: &mut Invocation) -> Outcome {
     let call = ApiCall::put(run.path(0), data_of(run)?);
     confirm::before(run, &call)?;
     let operation = format!("Error writing data to {}", call.path);
-    let response = run.run_call(&call, &operation)?;
-    show_written(run, response, &call.path)
+    match run.run_call(&call, &operation)? {
+        // Any endpoint may return a new secret ID, token or key.
+        Some(envelope) => run.show_one_time_secret(&envelope),
+        None => show_written(run, None, &call.path),
+    }
 }
 
 fn patch(run: &mut Invocation) -> Outcome {
@@ -257,7 +260,7 @@ fn unwrap(run: &mut Invocation) -> Outcome {
         .find(&ApiCall::put("sys/wrapping/unwrap", Value::Object(body)).with_digits())
         .map_err(|error| error.during("Error unwrapping"))?
     {
-        Some(envelope) => run.show_secret(&envelope),
+        Some(envelope) => run.show_one_time_secret(&envelope),
         None if run.is_structured() => Err(Failure::silent(2)),
         None => {
             run.print_message("Successfully unwrapped. There was no data in the wrapped secret.");

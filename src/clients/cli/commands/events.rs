@@ -29,7 +29,9 @@ fn subscribe(run: &mut Invocation) -> Outcome {
     }
     let opened = EventStream::open(&run.client()?, &call);
     let (mut events, _close_guard) = opened.map_err(|error| Failure::remote(format!("Error subscribing to events: {error}")))?;
-    while let Some(event) = events.next_event().map_err(|error| Failure::remote(format!("Error reading events: {error}")))? {
+    while run.stdout.is_open()
+        && let Some(event) = events.next_event().map_err(|error| Failure::remote(format!("Error reading events: {error}")))?
+    {
         run.print(&event);
     }
     Ok(0)

@@ -33,6 +33,9 @@ fn monitor(run: &mut Invocation) -> Outcome {
     // The stream ends with the server.
     for line in BufReader::new(log).lines().map_while(Result::ok) {
         run.print(&line);
+        if !run.stdout.is_open() {
+            break;
+        }
     }
     Ok(0)
 }

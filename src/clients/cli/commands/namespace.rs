@@ -163,7 +163,7 @@ fn lock_path(run: &Invocation, action: &str) -> String {
 fn lock(run: &mut Invocation) -> Outcome {
     run.expect_args(0, 1)?;
     let locked = run.run_call(&ApiCall::put(lock_path(run, "lock"), json!({})), "Error locking namespace")?.unwrap_or_default();
-    run.show_secret(&locked)
+    run.show_one_time_secret(&locked)
 }
 
 fn unlock(run: &mut Invocation) -> Outcome {

@@ -123,7 +123,7 @@ fn create(run: &mut Invocation) -> Outcome {
         None => "auth/token/create".to_owned(),
     };
     let response = run.run_call(&ApiCall::post(path, Value::Object(body)), "Error creating token")?;
-    run.show_secret(&response.unwrap_or_default())
+    run.show_one_time_secret(&response.unwrap_or_default())
 }
 
 fn lookup(run: &mut Invocation) -> Outcome {

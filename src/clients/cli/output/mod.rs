@@ -7,6 +7,7 @@ pub mod digits;
 pub mod json;
 pub mod screen;
 pub mod secret;
+pub mod stdout;
 pub mod table;
 pub mod value;
 pub mod yaml;

@@ -97,8 +97,8 @@ fn gpg_decrypts_shares_and_root_tokens() {
     node.unseal(&shares);
     assert_eq!(node.get("auth/token/lookup-self", &root).unwrap().0, 200);
 
-    // Rekey with a backup.
-    let started = run(&node, &root, &["operator", "rekey", "-init", "-n=2", "-t=2", &keys, "-backup"]);
+    // Encrypted keys have a backup by default.
+    let started = run(&node, &root, &["operator", "rekey", "-init", "-n=2", "-t=2", &keys]);
     assert_eq!(started["pgp_fingerprints"].as_array().map(Vec::len), Some(2), "{started}");
     run(&node, &root, &["operator", "rekey", &shares[0]]);
     let done = run(&node, &root, &["operator", "rekey", &shares[1]]);

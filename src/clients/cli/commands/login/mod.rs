@@ -129,6 +129,9 @@ fn login(run: &mut Invocation) -> Outcome {
 
 fn finish(run: &mut Invocation, client: Client, mut envelope: Map<String, Value>) -> Outcome {
     let stores_token = !run.is("no-store") && !run.is("token-only");
+    if !stores_token {
+        run.stdout.expect_one_time_secret();
+    }
     if let Some(wrapping) = envelope.get("wrap_info").and_then(|wrap| wrap.get("token")).and_then(Value::as_str).map(str::to_owned) {
         if run.is("token-only") {
             return print_token(run, &wrapping);

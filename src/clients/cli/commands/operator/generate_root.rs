@@ -11,7 +11,7 @@ use crate::command::{Command, OutputKind};
 use crate::failure::{Failure, Outcome};
 use crate::invocation::Invocation;
 use crate::output::{table, value::go_text};
-use crate::prompt;
+use crate::{fields, prompt};
 
 pub const COMMANDS: &[Command] = &[Command {
     name: "operator generate-root",
@@ -154,6 +154,9 @@ fn provide(run: &mut Invocation, family: &str) -> Outcome {
 }
 
 fn print_status(run: &Invocation, status: &Map<String, Value>) {
+    if ["otp", "encoded_token", "encoded_root_token"].iter().any(|name| !fields::text(status, name).is_empty()) {
+        run.stdout.expect_one_time_secret();
+    }
     if run.is_structured() {
         run.print_structured(&Value::Object(status.clone()));
         return;

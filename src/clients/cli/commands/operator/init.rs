@@ -30,6 +30,9 @@ pub const COMMANDS: &[Command] = &[Command {
     run: init,
 }];
 
+pub const KEYS_LOST: &str =
+    "The cluster is initialized, but its keys are lost. Store nothing in it: stop its nodes, empty their data folders, and begin again.";
+
 fn init(run: &mut Invocation) -> Outcome {
     run.expect_args(0, 0)?;
     if run.is("status") {
@@ -59,11 +62,13 @@ fn init(run: &mut Invocation) -> Outcome {
         .envelope(&ApiCall::put("sys/init", Value::Object(body.clone())))
         .map_err(|error| error.during("Error initializing"))?
         .unwrap_or_default();
+    run.stdout.expect_one_time_secret();
     if run.is_structured() {
         run.print_structured(&machine_form(&created, &body));
     } else {
         run.print(&human_form(&created, &body, is_auto, &run.program));
     }
+    run.stdout.check().map_err(|failure| failure.with_advice(KEYS_LOST))?;
     Ok(0)
 }
 

@@ -1,13 +1,17 @@
 //! `operator rekey`: creates new unseal keys with a threshold of the current ones.
+//!
+//! The new keys replace the current ones only after they were written: unless their holders verify them, the command that prints them does.
 
 use serde_json::{Map, Value, json};
 
 use crate::args::Flag;
 use crate::call::ApiCall;
+use crate::client::Client;
 use crate::command::{Command, OutputKind};
 use crate::failure::{Failure, Outcome};
+use crate::fields::{self, items, number, texts};
 use crate::invocation::{Invocation, members_of};
-use crate::output::{table, value::go_text};
+use crate::output::{stdout::Stdout, table, value::go_text};
 use crate::{confirm, prompt};
 
 pub const COMMANDS: &[Command] = &[Command {
@@ -32,7 +36,7 @@ pub const COMMANDS: &[Command] = &[Command {
         Flag::text("target", "barrier (unseal keys) or recovery (recovery keys of an auto-unseal). Default: barrier."),
         Flag::list("pgp-keys", "Files with the PGP keys to encrypt the shares with."),
         Flag::switch("replace-root-key", "With -init and -verify: replace the root key of all sites too."),
-        Flag::switch("backup", "Store the encrypted shares on the server."),
+        Flag::switch("backup", "Store the encrypted shares on the server. Default with -pgp-keys, unless -verify is set."),
         Flag::switch("backup-retrieve", "Print the stored shares."),
         Flag::switch("backup-delete", "Delete the stored shares."),
     ],
@@ -85,11 +89,13 @@ const UNVERIFIED: &str = "The new keys are shown once: if they get lost, so is t
 fn init(run: &mut Invocation, family: &str) -> Outcome {
     let keys = super::pgp_key::pgp_keys(run, "pgp-keys")?;
     let verifies = if run.is_structured() { run.is("verify") } else { confirm::switch(run, "verify", UNVERIFIED)? };
+    // The command that receives encrypted keys can't verify them.
+    let has_backup = if run.parsed.has("backup") { run.is("backup") } else { !keys.is_empty() && !verifies };
     let mut body = json!({
         "secret_shares": run.parsed.number("key-shares").unwrap_or(5),
         "secret_threshold": run.parsed.number("key-threshold").unwrap_or(3),
         "pgp_keys": keys,
-        "backup": run.is("backup"),
+        "backup": has_backup,
         "require_verification": verifies,
     });
     let path = format!("{family}/init");
@@ -136,10 +142,13 @@ fn provide(run: &mut Invocation, family: &str, part: &str) -> Outcome {
         given => given.to_owned(),
     };
     let path = if part == "verify" { format!("{family}/verify") } else { format!("{family}/update") };
-    let response = client
-        .envelope(&ApiCall::put(path, json!({ "key": key, "nonce": nonce })))
-        .map_err(|error| error.during("Error posting unseal key"))?
-        .unwrap_or_default();
+    let mut body = json!({ "key": key, "nonce": nonce });
+    let verifies_itself = part == "init" && can_verify(&client, family, &status);
+    if verifies_itself {
+        body["require_verification"] = true.into();
+    }
+    let mut response =
+        client.envelope(&ApiCall::put(path, body)).map_err(|error| error.during("Error posting unseal key"))?.unwrap_or_default();
     if !response.get("complete").and_then(Value::as_bool).unwrap_or(false) {
         let status = client.envelope(&ApiCall::get(format!("{family}/{part}"))).ok().flatten().unwrap_or(response);
         print_status(run, &status);
@@ -154,47 +163,97 @@ fn provide(run: &mut Invocation, family: &str, part: &str) -> Outcome {
         }
         return Ok(0);
     }
-    if run.is_structured() {
-        run.print_structured(&Value::Object(response));
-    } else {
-        run.print(&finished(&response, &status));
+    // Servers that ignore the request have put the keys in force.
+    let verification_nonce = if verifies_itself { take_verification(&mut response) } else { None };
+    let keys = if run.is_structured() { run.structured(&Value::Object(response.clone())) } else { key_lines(&response) };
+    run.stdout.expect_one_time_secret();
+    run.print(&keys);
+    run.stdout.check().map_err(|failure| failure.with_advice(&handle_unwritten(&client, family, &nonce, &keys)))?;
+    if let Some(nonce) = verification_nonce {
+        let advice = format!(
+            "The new keys may not be active yet: keep the current ones too, and finish with \"{} operator rekey -verify\".",
+            run.program
+        );
+        let verified = verify(&client, family, &nonce, &response);
+        run.print_warnings(&verified.map_err(|failure| failure.during("Error verifying the new keys").with_advice(&advice))?);
+    }
+    if !run.is_structured() {
+        // The keys have arrived, and their reader may have closed the pipe.
+        let stdout = Stdout::default();
+        stdout.write(&format!("\n{}\n", conclusion(&response, &status)));
+        stdout.check().map_err(|failure| failure.with_advice("The new keys were written: keep them."))?;
     }
     Ok(0)
 }
 
-fn finished(response: &Map<String, Value>, status: &Map<String, Value>) -> String {
-    let text = |from: &Map<String, Value>, name: &str| from.get(name).filter(|value| !value.is_null()).map(go_text).unwrap_or_default();
-    let keys = response.get("keys_base64").and_then(Value::as_array).cloned().unwrap_or_default();
-    let prints = response.get("pgp_fingerprints").and_then(Value::as_array).cloned().unwrap_or_default();
-    let mut lines: Vec<String> = keys
-        .iter()
-        .enumerate()
-        .map(|(at, key)| match prints.get(at) {
-            Some(print) => format!("Key {} fingerprint: {}; value: {}", at + 1, go_text(print), go_text(key)),
-            None => format!("Key {}: {}", at + 1, go_text(key)),
-        })
-        .collect();
-    lines.push(String::new());
-    lines.push(format!("Operation nonce: {}", text(response, "nonce")));
-    lines.push(String::new());
-    if keys.is_empty() {
-        lines.push("The key of the auto-unseal was replaced. The recovery keys are unchanged.".to_owned());
-        return lines.join("\n").trim_start().to_owned();
+/// Reports whether this command can verify the new keys in the place of their holders.
+fn can_verify(client: &Client, family: &str, status: &Map<String, Value>) -> bool {
+    // A request without a key changes nothing, and has status 400 only if the token may use the endpoint.
+    let is_permitted =
+        || client.send(&ApiCall::put(format!("{family}/verify"), json!({})).unwrapped()).is_err_and(|error| error.status() == Some(400));
+    !requires_verification(status) && items(status, "pgp_fingerprints").is_empty() && is_permitted()
+}
+
+fn requires_verification(response: &Map<String, Value>) -> bool {
+    response.get("verification_required") == Some(&Value::Bool(true))
+}
+
+/// Removes a pending verification from `response`, and returns its nonce.
+fn take_verification(response: &mut Map<String, Value>) -> Option<String> {
+    if !requires_verification(response) {
+        return None;
     }
-    let needs_check = response.get("verification_required").and_then(Value::as_bool).unwrap_or(false);
-    if needs_check {
-        lines.push(format!(
+    response.insert("verification_required".to_owned(), false.into());
+    response.shift_remove("verification_nonce").as_ref().map(go_text)
+}
+
+/// Sends new keys back until they are in force. Returns the last response.
+fn verify(client: &Client, family: &str, nonce: &str, issued: &Map<String, Value>) -> Result<Map<String, Value>, Failure> {
+    for key in texts(issued, "keys_base64") {
+        let call = ApiCall::put(format!("{family}/verify"), json!({ "key": key, "nonce": nonce }));
+        let response = client.envelope(&call.unwrapped())?.unwrap_or_default();
+        if response.get("complete") == Some(&Value::Bool(true)) {
+            return Ok(response);
+        }
+    }
+    Err(Failure::remote("the server has not completed the verification"))
+}
+
+/// Cancels a rekey whose new keys were not written, and returns the advice. If they may be in force, the advice has their only copy.
+fn handle_unwritten(client: &Client, family: &str, nonce: &str, keys: &str) -> String {
+    let attempt = format!("{family}/init");
+    let status = client.envelope(&ApiCall::get(&attempt).unwrapped()).ok().flatten().unwrap_or_default();
+    if fields::text(&status, "nonce") != nonce || !requires_verification(&status) {
+        return format!("The new keys may be active, so they follow here. Store them now. If this text is logged, rekey again.\n\n{keys}");
+    }
+    match client.send(&ApiCall::delete(attempt).with("nonce", nonce).unwrapped()) {
+        Ok(_) => "The rekey is canceled, and the current keys stay valid.".to_owned(),
+        Err(_) => "The current keys stay valid. Cancel the rekey with -cancel, and begin again.".to_owned(),
+    }
+}
+
+fn key_lines(response: &Map<String, Value>) -> String {
+    let prints = items(response, "pgp_fingerprints");
+    let line = |(at, key)| match prints.get(at) {
+        Some(print) => format!("Key {} fingerprint: {}; value: {key}\n", at + 1, go_text(print)),
+        None => format!("Key {}: {key}\n", at + 1),
+    };
+    let keys: String = texts(response, "keys_base64").enumerate().map(line).collect();
+    format!("{keys}\nOperation nonce: {}", fields::text(response, "nonce")).trim_start().to_owned()
+}
+
+fn conclusion(response: &Map<String, Value>, status: &Map<String, Value>) -> String {
+    match items(response, "keys_base64").len() {
+        0 => "The key of the auto-unseal was replaced. The recovery keys are unchanged.".to_owned(),
+        _ if requires_verification(response) => format!(
             "The new keys are not active yet: verify them with \"operator rekey -verify\".\nVerification nonce: {}",
-            text(response, "verification_nonce")
-        ));
-    } else {
-        lines.push(format!(
-            "Vault unseal keys rekeyed to {} key shares and a key threshold of {}. The old shares no longer unseal.",
-            keys.len(),
-            text(status, "t")
-        ));
+            fields::text(response, "verification_nonce")
+        ),
+        shares => format!(
+            "Vault unseal keys rekeyed to {shares} key shares and a key threshold of {}. The old shares no longer unseal.",
+            number(status, "t")
+        ),
     }
-    lines.join("\n")
 }
 
 fn print_status(run: &Invocation, status: &Map<String, Value>) {

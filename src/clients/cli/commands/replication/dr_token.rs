@@ -44,5 +44,5 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
         }
         created
     };
-    run.show_secret(&created?.unwrap_or_default())
+    run.show_one_time_secret(&created?.unwrap_or_default())
 }

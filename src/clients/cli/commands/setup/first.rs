@@ -6,7 +6,7 @@ use super::machine::{Machine, Progress, Stage};
 use super::server::LocalServer;
 use super::{config_file, show_dry_run};
 use crate::call::ApiCall;
-use crate::commands::operator::init::machine_form;
+use crate::commands::operator::init::{KEYS_LOST, machine_form};
 use crate::commands::site::texts;
 use crate::failure::{Failure, Outcome};
 use crate::input;
@@ -62,7 +62,16 @@ pub(super) fn run(run: &Invocation, machine: &Machine, site: &str) -> Outcome {
     server.call("Error enabling replication", ApiCall::put("sys/replication/performance/primary/enable", json!({})))?;
     // Before the keys are printed: afterwards the cluster may get data, which a later run must not discard.
     server.finish(&mut progress)?;
+    run.stdout.expect_one_time_secret();
     show_keys(run, &created, threshold, admin.zip(password.as_ref()));
+    match run.stdout.check() {
+        Ok(()) => {}
+        Err(failure) if run.stdout.has_written() => return Err(failure.with_advice(KEYS_LOST)),
+        Err(failure) => {
+            server.advance(&mut progress, Stage::Initializing)?;
+            return Err(failure.with_advice("No key was printed. Run this command again: it discards the empty cluster."));
+        }
+    }
     run.warn(&format!(
         "\nSuccess! {address} is the primary site {site:?}. These secrets are not shown again. Give the keys to different people: \
          {threshold} of {shares} are needed.\n{} has the list of nodes and their authority. Move it to your own computer, and \

@@ -133,7 +133,8 @@ impl<'a> LocalServer<'a> {
         self.advance(progress, Stage::Done)
     }
 
-    fn advance(&self, progress: &mut Progress, stage: Stage) -> Result<(), Failure> {
+    /// Records the stage from which a later run continues.
+    pub fn advance(&self, progress: &mut Progress, stage: Stage) -> Result<(), Failure> {
         progress.stage = stage;
         self.machine.record(progress)
     }

@@ -140,6 +140,7 @@ impl Draft {
             ca_pem: self.ca_pem.clone(),
             issues_certificates: self.root.is_some(),
         };
+        run.stdout.expect_one_time_secret();
         if run.is_structured() {
             let expire_time = &invitation.expire_time;
             run.print_structured(
@@ -147,6 +148,7 @@ impl Draft {
             );
         } else {
             run.print(&invitation.encode());
+            run.stdout.check()?;
             run.warn(&format!(
                 "This invitation is valid until {}. Protect it like a root token. On each machine of {site:?}, run:\n\n    \
                  sudo {} setup -join=@FILE -address=ADDRESS",

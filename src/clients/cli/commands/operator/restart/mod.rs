@@ -207,7 +207,7 @@ impl Restart<'_> {
     fn unseal(&self, node: &NodeClient) -> Result<(), Failure> {
         if node.probe().is_ok_and(|status| status.is_sealed() && status.threshold().is_some()) {
             let advice = "The node is sealed now, and no other was restarted after it. Run `operator unseal -all` with the current keys.";
-            node.unseal(&self.keys).map_err(|failure| Failure { text: format!("{}\n\n{advice}", failure.text), ..failure })?;
+            node.unseal(&self.keys).map_err(|failure| failure.with_advice(advice))?;
         }
         let is_unsealed = || node.probe().and_then(|status| if status.is_sealed() { Err("it is sealed".to_owned()) } else { Ok(()) });
         self.wait(&format!("{} is unsealed", node.url()), is_unsealed)
