@@ -104,6 +104,11 @@ impl Client {
     pub(crate) fn connection(&self) -> &Connection {
         &self.connection
     }
+    /// Replaces the settings.
+    #[must_use]
+    pub(crate) fn with_connection(self, connection: Connection) -> Self {
+        Self { connection, agents: Arc::default(), ..self }
+    }
     /// Reports whether the client has several sites, and so repeats failed calls itself.
     pub fn fails_over(&self) -> bool {
         self.connection.sites.has_choice()

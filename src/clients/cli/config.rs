@@ -242,10 +242,17 @@ impl Connection {
             let cluster = Vec::from_iter(nodes.iter().filter(|node| node.site == first.site).map(|node| node.url.as_str()));
             connection.sites = Arc::new(connection.sites.with_first_cluster(&cluster));
         }
-        if connection.ca_cert.is_none() && connection.ca_path.is_none() && nodes.iter().any(|node| node.url == connection.address) {
-            connection.ca_cert = folder.ca_cert().map(|file| file.display().to_string());
+        if nodes.iter().any(|node| node.url == connection.address) {
+            connection.trust_by_default(&folder);
         }
         Ok(connection)
+    }
+
+    /// Trusts the authority of `folder`, unless the user has chosen another one.
+    pub(crate) fn trust_by_default(&mut self, folder: &SetFolder) {
+        if self.ca_cert.is_none() && self.ca_path.is_none() {
+            self.ca_cert = folder.ca_cert().map(|file| file.display().to_string());
+        }
     }
 
     /// Reads the settings of an agent. Ignores the agent address, which would be the agent itself.

@@ -67,6 +67,7 @@ mod slow_requests;
 mod snapshots;
 mod staleness;
 mod standby_reads;
+mod stolen_site;
 mod switchover;
 mod sync_replication;
 mod traffic;

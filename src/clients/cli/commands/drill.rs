@@ -11,6 +11,7 @@ use coffer_types::drill::{MOUNT, MOUNT_DESCRIPTION};
 use serde_json::json;
 
 use super::health::describe;
+use super::site::LiveSites;
 use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::client::Client;
@@ -56,13 +57,14 @@ fn drill(run: &mut Invocation) -> Outcome {
     run.expect_one_arg()?;
     let site = run.arg(0).to_owned();
     let duration = run.parsed.time("for").unwrap_or(Ttl(60));
-    let client = run.client()?.at_preferred_site().without_retries();
+    let all_sites = run.client()?.without_retries();
+    let client = all_sites.at_preferred_site();
     let start = |client: &Client, is_dry_run: bool| {
         let call = ApiCall::put("sys/replication/drill", json!({ "site": site, "duration": duration.0, "dry_run": is_dry_run }));
         client.send(&call.unwrapped()).map_err(|error| error.during("Error starting the drill"))
     };
     start(&client, true)?;
-    let (observer, before) = find_observer(&client, &site)?;
+    let (observer, before) = find_observer(&all_sites, &client, &site)?;
     if run.is("dry-run") {
         if run.is_structured() {
             run.print_structured(&json!({ "site": site, "dry_run": true }));
@@ -91,13 +93,14 @@ fn drill(run: &mut Invocation) -> Outcome {
 }
 
 /// Returns a client of another site than `silent`, and the report of that site.
-fn find_observer(client: &Client, silent: &str) -> Result<(Client, Report), Failure> {
+fn find_observer(all_sites: &Client, client: &Client, silent: &str) -> Result<(Client, Report), Failure> {
     let report = report_of(client)?;
     if report.set.observer != silent {
         return Ok((client.clone(), report));
     }
     let others = report.set.sites.iter().filter(|site| site.id != silent && site.copy_of.is_none() && !site.is_filtered);
-    let mut clients = others.filter_map(|site| client.at_address("the address of a site", &site.api_address).ok());
+    let mut live = LiveSites::find(all_sites)?;
+    let mut clients = others.filter_map(|site| Some(live.0.remove(&site.id)?.client));
     let observer = clients.find_map(|client| Some((report_of(&client).ok()?, client))).filter(|(report, _)| report.set.observer != silent);
     let advice = format!("No other site accepts this token. Log in at a site besides {silent}, and run the command with its address.");
     observer.map(|(report, client)| (client, report)).ok_or_else(|| Failure::remote(advice))

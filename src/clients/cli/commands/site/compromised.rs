@@ -20,11 +20,7 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
     let client = run.client()?;
     let (id, folder) = (run.arg(0), SetFolder::locate()?);
     let stolen_nodes = folder.urls_of(id)?;
-    let find_survivors = || -> Result<LiveSites, Failure> {
-        let mut sites = LiveSites::find_without(&client, &stolen_nodes)?;
-        sites.0.remove(id);
-        Ok(sites)
-    };
+    let find_survivors = || LiveSites::find_without(&client, Some(id));
     let sites = find_survivors()?;
     check_no_dr_secondary(&sites, id)?;
     let (_, primary) = sites.primary()?;

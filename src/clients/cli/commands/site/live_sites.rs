@@ -1,19 +1,26 @@
-//! Finds a responding node of each site, from the client's addresses and those that the sites report.
+//! Finds a responding node of each site that may receive the operator's token.
+//!
+//! Besides the client's own addresses, these are the nodes of the operator's list, over verified TLS. Only without a list are they the
+//! addresses that the sites report. The token never goes from TLS to plain HTTP, and follows no redirect of such a node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::Value;
 
 use super::items;
 use crate::call::ApiCall;
-use crate::call_error::CallError;
 use crate::client::Client;
+use crate::config::Connection;
 use crate::failure::Failure;
+use crate::fields::text;
+use crate::set_folder::{ListedNode, SetFolder};
 
 /// Needs no token, and works on every unsealed node.
 pub const REPLICATION_STATUS: &str = "sys/replication/performance/status";
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+const NO_PRIMARY: &str =
+    "The primary does not respond: wait for the failover, or promote a secondary first. A list of nodes must have it, with its site's id.";
 
 /// A site that responds.
 pub struct LiveSite {
@@ -26,62 +33,66 @@ pub struct LiveSite {
 /// The sites that respond, by id.
 pub struct LiveSites(pub BTreeMap<String, LiveSite>);
 
+/// A node to query.
+struct Candidate {
+    client: Client,
+    /// The site that the node must report; empty for any.
+    site: String,
+}
+
 impl LiveSites {
-    /// Queries all addresses. The first node that belongs to a set selects the set.
+    /// Queries the client's addresses, and then the nodes of the other sites. The first node that belongs to a set selects the set.
     pub fn find(client: &Client) -> Result<Self, Failure> {
-        Self::find_without(client, &[])
+        Self::find_without(client, None)
     }
 
-    /// As [`Self::find`], but never calls the `untrusted` addresses.
-    pub fn find_without(client: &Client, untrusted: &[String]) -> Result<Self, Failure> {
+    /// As [`Self::find`], without the `stolen` site. With a list, calls only the listed nodes of the other sites: any further address,
+    /// such as that of a load balancer, may lead to the stolen one.
+    pub fn find_without(client: &Client, stolen: Option<&str>) -> Result<Self, Failure> {
         if client.explains() {
             return Err(Failure::local("This command makes several calls, so it cannot print one"));
         }
-        let is_trusted = |address: &str| !untrusted.iter().any(|url| url == address);
-        let mut configured = Vec::from_iter(client.connection().sites.configured().iter().map(|site| client.at_site(site)));
-        configured.retain(|node| is_trusted(node.address()));
+        let folder = SetFolder::locate().ok();
+        let listed = folder.as_ref().map_or(Ok(Vec::new()), SetFolder::nodes)?;
+        let folder = folder.filter(|_| !listed.is_empty());
+        let candidates = |nodes: &[ListedNode]| {
+            let survivors = nodes.iter().filter(|node| Some(node.site.as_str()) != stolen);
+            Vec::from_iter(survivors.filter_map(|node| Candidate::at(client, node, folder.as_ref())))
+        };
+        let first = if stolen.is_some() && !listed.is_empty() { candidates(&listed) } else { Candidate::own(client, stolen.is_some()) };
+        let mut responses = query(&first);
+        if let Some(stolen) = stolen {
+            // A list overrules these addresses, because the stolen site may advertise that of a survivor.
+            let members = responses.iter().flatten().flat_map(LiveSite::member_nodes).filter(|_| listed.is_empty());
+            let urls = Vec::from_iter(members.filter(|node| node.site == stolen).map(|node| node.url));
+            let is_stolen = |site: &LiveSite| site.status["site_id"] == stolen || urls.iter().any(|url| url == site.client.address());
+            responses.retain(|response| !response.as_ref().is_ok_and(is_stolen));
+        }
+        let error = responses.iter().find_map(|response| response.as_ref().err()).cloned();
         let mut sites = Self(BTreeMap::new());
-        let errors = sites.query(&configured);
+        sites.extend(responses);
         if sites.0.is_empty() {
-            let disabled = || Failure::remote("Replication is disabled: write to sys/replication/performance/primary/enable first");
-            return Err(errors.into_iter().next().map_or_else(disabled, |error| error.during("Error reading the replication status")));
+            return Err(error.unwrap_or_else(|| match stolen {
+                Some(id) => Failure::remote(format!("No address leads to another site than {id:?}: add its nodes to the list of nodes")),
+                None => Failure::remote("Replication is disabled: write to sys/replication/performance/primary/enable first"),
+            }));
         }
-        let mut others = BTreeMap::new();
-        for member in sites.0.values().flat_map(|site| items(&site.status["members"])) {
-            let Some((id, address)) = member["id"].as_str().zip(member["api_address"].as_str()) else { continue };
-            // The token must not leave TLS.
-            let is_safe = address.starts_with("https://") || client.address().starts_with("http://");
-            if is_safe && is_trusted(address) && !sites.0.contains_key(id) && configured.iter().all(|queried| queried.address() != address)
-            {
-                others.extend(client.at_address("api_address", address).ok().map(|client| (address.to_owned(), client)));
-            }
-        }
-        sites.query(&Vec::from_iter(others.into_values()));
+        let reported = Vec::from_iter(sites.0.values().flat_map(LiveSite::member_nodes));
+        let mut others = candidates(if listed.is_empty() { &reported } else { &listed });
+        let mut queried = BTreeSet::from_iter(first.iter().map(|node| node.client.address().to_owned()));
+        others.retain(|node| !sites.0.contains_key(&node.site) && queried.insert(node.client.address().to_owned()));
+        sites.extend(query(&others));
         Ok(sites)
     }
 
-    /// Queries `nodes` concurrently. Returns the errors.
-    fn query(&mut self, nodes: &[Client]) -> Vec<CallError> {
-        let probe = |node: &Client| {
-            node.clone().with_token(None).without_retries().with_call_timeout(PROBE_TIMEOUT).data(ApiCall::get(REPLICATION_STATUS))
-        };
-        let responses = std::thread::scope(|scope| {
-            let threads = Vec::from_iter(nodes.iter().map(|node| (node, scope.spawn(move || probe(node)))));
-            Vec::from_iter(threads.into_iter().filter_map(|(node, thread)| Some((node, thread.join().ok()?))))
-        });
-        let mut errors = Vec::new();
-        for (node, response) in responses {
-            match response {
-                Err(error) => errors.push(error),
-                Ok(status) => {
-                    let is_of_set = self.0.values().all(|site| site.status["cluster_id"] == status["cluster_id"]);
-                    if let Some(id) = status["site_id"].as_str().filter(|_| is_of_set).map(str::to_owned) {
-                        self.0.entry(id).or_insert_with(|| LiveSite { client: node.clone(), status });
-                    }
-                }
+    /// Adds the first node of each further site of the set.
+    fn extend(&mut self, responses: Vec<Result<LiveSite, Failure>>) {
+        for node in responses.into_iter().flatten() {
+            let is_of_set = self.0.values().all(|site| site.status["cluster_id"] == node.status["cluster_id"]);
+            if let Some(id) = node.status["site_id"].as_str().filter(|_| is_of_set).map(str::to_owned) {
+                self.0.entry(id).or_insert(node);
             }
         }
-        errors
     }
 
     /// Reports whether `id` has been activated, and doesn't respond.
@@ -97,7 +108,7 @@ impl LiveSites {
             site.status["mode"] == "primary" && site.status["fenced_by_generation"].is_null() && generation(site) == latest
         };
         let primary = self.0.iter().find(|(_, site)| is_primary(site)).map(|(id, site)| (id.as_str(), site));
-        primary.ok_or_else(|| Failure::remote("The primary does not respond: wait for the failover, or promote a secondary first"))
+        primary.ok_or_else(|| Failure::remote(NO_PRIMARY))
     }
 }
 
@@ -106,8 +117,7 @@ impl LiveSite {
     pub fn call(&self, operation: &str, call: ApiCall) -> Result<Value, Failure> {
         self.client.data(call).map_err(|error| match error.during(operation) {
             failure if failure.status == Some(403) => {
-                let advice = "A root token, and any token from before `site protect`, is valid only at the site that has issued it.";
-                Failure { text: format!("{}\n\n{advice}", failure.text), ..failure }
+                failure.with_advice("A root token, and any token from before `site protect`, is valid only at the site that has issued it.")
             }
             failure => failure,
         })
@@ -116,5 +126,78 @@ impl LiveSite {
     /// Returns the entry of another site in this site's list of members.
     pub fn member(&self, id: &str) -> Option<&Value> {
         items(&self.status["members"]).iter().find(|member| member["id"] == id)
+    }
+
+    /// Returns the addresses that the members have advertised.
+    fn member_nodes(&self) -> impl Iterator<Item = ListedNode> {
+        let node = |member: &Value| ListedNode {
+            url: text(member, "api_address").trim_end_matches('/').to_owned(),
+            site: text(member, "id").to_owned(),
+        };
+        items(&self.status["members"]).iter().map(node)
+    }
+}
+
+impl Candidate {
+    /// Returns the addresses that the operator has given.
+    fn own(client: &Client, ignores_redirects: bool) -> Vec<Self> {
+        let candidate = |client: Client| {
+            let mut connection = client.connection().clone();
+            connection.ignores_redirects |= ignores_redirects;
+            Self { client: client.with_connection(connection), site: String::new() }
+        };
+        client.connection().sites.configured().iter().map(|site| candidate(client.at_site(site))).collect()
+    }
+
+    /// Returns `None` if the token would leave TLS. A node that the `folder` lists is verified, by default with the folder's authority.
+    fn at(client: &Client, node: &ListedNode, folder: Option<&SetFolder>) -> Option<Self> {
+        if !node.url.starts_with("https://") && !client.address().starts_with("http://") {
+            return None;
+        }
+        let mut connection = Connection { ignores_redirects: true, ..client.connection().clone().with_address("", &node.url).ok()? };
+        if let Some(folder) = folder {
+            connection.skip_verify = false;
+            connection.trust_by_default(folder);
+        }
+        Some(Self { client: client.clone().with_connection(connection), site: node.site.clone() })
+    }
+
+    /// Reads the node's status, without the token.
+    fn probe(&self) -> Result<LiveSite, Failure> {
+        let client = self.client.clone().with_token(None).without_retries().with_call_timeout(PROBE_TIMEOUT);
+        let status = client.data(ApiCall::get(REPLICATION_STATUS)).map_err(|error| error.during("Error reading the replication status"))?;
+        match status["site_id"].as_str() {
+            Some(id) if !self.site.is_empty() && id != self.site => {
+                Err(Failure::remote(format!("{} is listed for the site {:?}, but reports {id:?}", client.address(), self.site)))
+            }
+            _ => Ok(LiveSite { client: self.client.clone(), status }),
+        }
+    }
+}
+
+/// Probes `nodes` concurrently.
+fn query(nodes: &[Candidate]) -> Vec<Result<LiveSite, Failure>> {
+    std::thread::scope(|scope| {
+        let threads = Vec::from_iter(nodes.iter().map(|node| scope.spawn(|| node.probe())));
+        threads.into_iter().filter_map(|thread| thread.join().ok()).collect()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_token_stays_in_tls_and_listed_nodes_are_verified() {
+        let candidate = |own: &str, url: &str, folder| {
+            let client = Client::new(Connection { skip_verify: true, ..Connection::pinned(own, None) }, None, None, "coffer");
+            let node = ListedNode { url: url.to_owned(), site: "us".to_owned() };
+            Candidate::at(&client, &node, folder).map(|candidate| candidate.client.connection().skip_verify)
+        };
+        let folder = SetFolder::locate().unwrap();
+        assert_eq!(candidate("https://a", "http://b", None), None);
+        assert_eq!(candidate("https://a", "http://b", Some(&folder)), None);
+        assert_eq!(candidate("https://a", "https://b", None), Some(true));
+        assert_eq!(candidate("https://a", "https://b", Some(&folder)), Some(false));
     }
 }

@@ -9,7 +9,7 @@ mod renew;
 
 use serde_json::Value;
 
-pub use live_sites::REPLICATION_STATUS;
+pub use live_sites::{LiveSites, REPLICATION_STATUS};
 
 use crate::args::Flag;
 use crate::command::{Command, OutputKind};
