@@ -227,11 +227,11 @@ impl Client {
         self.connection.headers.iter().any(|(name, _)| name == AT_HEADER)
     }
 
-    /// A cache or an earlier release would return the present state for a read at an earlier time.
+    /// A cache, Vault or OpenBao would return the present state for a read at an earlier time.
     fn check_read_time(&self, call: &ApiCall, envelope: &Map<String, Value>) -> Result<(), CallError> {
         let is_confirmed = envelope.get("warnings").is_some_and(|warnings| warnings.to_string().contains(AT_WARNING));
         if self.has_read_time() && !is_confirmed && !call.path.starts_with("sys/internal/ui/mounts/") {
-            return Err(CallError::Local(Failure::remote("The server has ignored -at: it is a cache, or runs an earlier release")));
+            return Err(CallError::Local(Failure::remote("The server has ignored -at: it is a cache, or not Coffer")));
         }
         Ok(())
     }

@@ -107,8 +107,7 @@ fn find_observer(all_sites: &Client, client: &Client, silent: &str) -> Result<(C
 }
 
 fn report_of(client: &Client) -> Result<Report, Failure> {
-    let report = read_report(client).map_err(|error| error.during("Error reading the health report"))?;
-    report.ok_or_else(|| Failure::remote("The server runs an earlier release, which has no drills."))
+    read_report(client).map_err(|error| error.during("Error reading the health report"))
 }
 
 /// Replaces the mount that an interrupted drill has left.

@@ -30,8 +30,7 @@ fn health(run: &mut Invocation) -> Outcome {
     let client = client_with_dr_token(run)?;
     let listed = SetFolder::locate().map_or(Ok(Vec::new()), |folder| folder.nodes())?;
     let report = match read_report(&client) {
-        Ok(Some(report)) => add_unreported_nodes(report, &client, &listed),
-        Ok(None) => return Err(Failure::remote("The server runs an earlier release, which has no health report.")),
+        Ok(report) => add_unreported_nodes(report, &client, &listed),
         Err(error) if error.is_rejection() || client.explains() || listed.is_empty() => {
             return Err(error.during("Error reading the health report"));
         }

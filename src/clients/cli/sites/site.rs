@@ -31,7 +31,7 @@ struct ProbeState {
     health: Health,
     probed_at: Option<Instant>,
     is_probing: bool,
-    /// Whether the server has the probe. An earlier version would ignore the mark of a repeated request.
+    /// Whether the server has the probe. Vault and OpenBao would ignore the mark of a repeated request.
     checks_repetitions: bool,
     membership: Membership,
     failover_time: Duration,
@@ -40,7 +40,7 @@ struct ProbeState {
 /// The replication set that a site has reported.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) enum Membership {
-    /// The site has not responded, or its version doesn't report its set.
+    /// The site has not responded, or is Vault or OpenBao.
     #[default]
     Unknown,
     None,

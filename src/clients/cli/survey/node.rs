@@ -11,7 +11,7 @@ use crate::call::ApiCall;
 use crate::client::Client;
 use crate::config::Connection;
 use crate::failure::Failure;
-use crate::fields::{number, text};
+use crate::fields::number;
 use crate::invocation::Invocation;
 use crate::set_folder;
 
@@ -31,8 +31,8 @@ pub struct NodeStatus {
     pub seal: Value,
     /// `Null` while the node is sealed.
     pub leader: Value,
-    /// Empty for an earlier release.
-    pub instance: String,
+    /// `None` for Vault and OpenBao.
+    pub instance: Option<String>,
 }
 
 impl NodeStatus {
@@ -96,9 +96,12 @@ impl NodeClient {
             return Err("its response is no seal status".to_owned());
         }
         let leader = if seal["sealed"] == true { Value::Null } else { self.get("sys/leader")? };
-        // The first releases lack this probe.
-        let instance = text(&self.get("sys/live").unwrap_or_default(), "instance").to_owned();
-        Ok(NodeStatus { seal, leader, instance })
+        Ok(NodeStatus { seal, leader, instance: self.instance().ok() })
+    }
+
+    /// Returns the random id of the node's process.
+    pub fn instance(&self) -> Result<String, String> {
+        self.get("sys/live")?["instance"].as_str().map(str::to_owned).ok_or_else(|| "its response names no instance".to_owned())
     }
 
     pub fn get(&self, path: &str) -> Result<Value, String> {

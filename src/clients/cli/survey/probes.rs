@@ -1,4 +1,4 @@
-//! Derives the facts of a set from the responses that need no token, and that every release has.
+//! Derives the facts of a set from the responses that need no token.
 //!
 //! They don't show which nodes vote, so each probed node counts as a voter.
 

@@ -106,10 +106,11 @@ fn init(run: &mut Invocation, family: &str) -> Outcome {
     let call = ApiCall::put(&path, body);
     let status =
         run.run_call(&call, "Error initializing rekey").map_err(|error| super::with_access_hint(error, "rekey"))?.unwrap_or_default();
+    // Vault and OpenBao ignore the field.
     if replaces_root_key && !status.contains_key("replaces_root_key") {
         let cancel = ApiCall::delete(path).with_some("nonce", status.get("nonce").and_then(Value::as_str));
         run.run_action(&cancel, "Error canceling rekey")?;
-        return Err(Failure::remote("This server can't replace its root key: upgrade it first"));
+        return Err(Failure::remote("This server has ignored -replace-root-key, so the rekey is canceled"));
     }
     if !run.is_structured() && run.parsed.list("pgp-keys").is_empty() {
         run.warn("WARNING! Without -pgp-keys, the user who provides the last current share receives all new shares in plain text.\n");

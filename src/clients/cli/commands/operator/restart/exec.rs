@@ -23,9 +23,6 @@ impl RestartCommand {
 
     /// Checks the names that a server has chosen. `ssh` would pass them to a second shell.
     pub fn check(&self, target: &Target) -> Result<(), Failure> {
-        if self.0.contains("{node}") && !target.is_named {
-            return Err(Failure::local("a site runs an earlier release, which doesn't report the names of its nodes: use {host} in -exec"));
-        }
         for (placeholder, name) in [("{node}", &target.node), ("{site}", &target.site)] {
             let is_plain = !name.starts_with('-') && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
             if self.0.contains(placeholder) && !is_plain {
@@ -35,8 +32,8 @@ impl RestartCommand {
         Ok(())
     }
 
-    /// Runs the command for `target`. Returns whether `is_absent` was true in the meantime.
-    pub fn run(&self, target: &Target, timeout: Duration, is_absent: impl Fn() -> bool) -> Result<bool, Failure> {
+    /// Runs the command for `target`.
+    pub fn run(&self, target: &Target, timeout: Duration) -> Result<(), Failure> {
         self.check(target)?;
         let failed = |reason: &dyn std::fmt::Display| Failure::remote(format!("Stopped. The command for {target} has failed: {reason}"));
         let mut child = Command::new("sh")
@@ -46,18 +43,16 @@ impl RestartCommand {
             .spawn()
             .map_err(|error| failed(&error))?;
         let deadline = Instant::now() + timeout;
-        let mut was_absent = false;
         loop {
             match child.try_wait().map_err(|error| failed(&error))? {
-                Some(status) if status.success() => return Ok(was_absent),
+                Some(status) if status.success() => return Ok(()),
                 Some(status) => return Err(failed(&status)),
                 None if Instant::now() >= deadline => {
                     child.kill().and_then(|()| child.wait()).map_err(|error| failed(&error))?;
                     return Err(failed(&"it has not ended within -timeout"));
                 }
-                None => was_absent = was_absent || is_absent(),
+                None => sleep(POLL_INTERVAL),
             }
-            sleep(POLL_INTERVAL);
         }
     }
 
@@ -81,14 +76,14 @@ mod tests {
     use super::*;
 
     fn target(node: &str) -> Target {
-        Target { site: "eu".into(), node: node.into(), url: "https://[::1]:8200".into(), is_named: true }
+        Target { site: "eu".into(), node: node.into(), url: "https://[::1]:8200".into() }
     }
 
     #[test]
     fn placeholders_become_arguments() {
         let command = RestartCommand::parse("test {site}/{node}@{host}={address} = 'eu/a@::1=https://[::1]:8200'").unwrap();
-        assert!(command.run(&target("a"), Duration::from_secs(60), || false).is_ok());
-        assert!(command.run(&target("b"), Duration::from_secs(60), || false).is_err());
+        assert!(command.run(&target("a"), Duration::from_secs(60)).is_ok());
+        assert!(command.run(&target("b"), Duration::from_secs(60)).is_err());
     }
 
     #[test]

@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::set_folder::SetFolder;
 use crate::survey::NodeClient;
 
-/// A later run may have another purpose, such as the next release.
+/// A later run may have another purpose, such as the next upgrade.
 const AGE_MAX: Duration = Duration::from_secs(3600);
 
 pub(super) struct Journal {

@@ -189,18 +189,10 @@ impl Restart<'_> {
 
     fn restart_node(&self, target: &Target, command: &RestartCommand) -> Result<(), Failure> {
         let node = self.node(target)?;
-        let before = node.probe().map_err(|error| Failure::remote(format!("Stopped. {target} does not respond: {error}")))?.instance;
-        // An earlier release has no instance, so only its absence shows that it was restarted.
-        let is_absent = || node.probe().ok().is_none_or(|status| status.is_sealed());
-        let mut was_absent = command.run(target, self.timeout, is_absent)?;
-        self.wait(&format!("{target} has restarted"), || {
-            let status = node.probe().inspect_err(|_| was_absent = true)?;
-            let is_new = match status.instance.as_str() {
-                "" => was_absent || status.is_sealed(),
-                instance => instance != before,
-            };
-            if is_new { Ok(()) } else { Err("the same process still runs: check -exec".to_owned()) }
-        })?;
+        let before = node.instance().map_err(|error| Failure::remote(format!("Stopped. {target} does not respond: {error}")))?;
+        command.run(target, self.timeout)?;
+        let is_new = || if node.instance()? == before { Err("the same process still runs: check -exec".to_owned()) } else { Ok(()) };
+        self.wait(&format!("{target} has restarted"), is_new)?;
         self.unseal(node)
     }
 

@@ -3,19 +3,17 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use coffer_health::{Clearance, Finding, Node, NodeState, Refusal, Report, Set, Site};
+use coffer_health::{Clearance, Finding, Node, NodeState, Refusal, Set, Site};
 
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::survey::{NodeClient, NodeStatus, lacks_nodes, probe_all, read_report, set_of};
+use crate::survey::{NodeClient, NodeStatus, probe_all, read_report};
 
 /// A node to restart.
 pub(super) struct Target {
     pub site: String,
     pub node: String,
     pub url: String,
-    /// False if only probes describe the set: they don't show the names of nodes.
-    pub is_named: bool,
 }
 
 impl fmt::Display for Target {
@@ -26,7 +24,6 @@ impl fmt::Display for Target {
 
 pub(super) struct View {
     set: Set,
-    is_reported: bool,
     pub problems: Vec<Finding>,
 }
 
@@ -34,12 +31,9 @@ impl View {
     pub fn read(client: &Client, nodes: &[NodeClient]) -> Result<Self, Failure> {
         let statuses = probe_all(nodes);
         let report = read_report(&client.clone().without_retries()).map_err(|error| error.during("Error reading the health report"))?;
-        let report = report.filter(|report| !lacks_nodes(report));
-        let is_reported = report.is_some();
-        let report = report.unwrap_or_else(|| Report::of(set_of(nodes, &statuses, |_| "an unknown site".to_owned())));
         // The last restart of an upgrade causes this finding.
         let problems = report.problems().filter(|finding| finding.name != coffer_health::Kind::UpgradeUnfinished.name());
-        let mut view = Self { problems: problems.cloned().collect(), set: report.set, is_reported };
+        let mut view = Self { problems: problems.cloned().collect(), set: report.set };
         view.use_confirmed_urls(nodes, &statuses)?;
         Ok(view)
     }
@@ -53,7 +47,9 @@ impl View {
             }
             for node in &mut site.nodes {
                 let instance = node.process.as_ref().map(|process| &process.instance);
-                let is_same = |status: &Result<NodeStatus, String>| status.as_ref().is_ok_and(|status| Some(&status.instance) == instance);
+                let is_same = |status: &Result<NodeStatus, String>| {
+                    status.as_ref().is_ok_and(|status| instance.is_some() && status.instance.as_ref() == instance)
+                };
                 let by_instance = nodes.iter().zip(statuses).find(|(_, status)| is_same(status)).map(|(listed, _)| listed.url());
                 let Some(url) = unmatched.take(by_instance.unwrap_or(node.api_address.trim_end_matches('/'))) else {
                     let Node { name, api_address, .. } = node;
@@ -83,7 +79,6 @@ impl View {
             site: site.id.clone(),
             node: node.name.clone(),
             url: node.api_address.clone(),
-            is_named: self.is_reported,
         };
         nodes.into_iter().map(target).collect()
     }
