@@ -1,9 +1,8 @@
-//! Flags of `coffer server` in Go's syntax: one or two dashes, `-flag=value` or `-flag value`.
+//! Flags of `coffer server`.
 //!
-//! Not here: help texts (`cli::SERVER_FLAGS`).
+//! Not here: their syntax (`cli::read_flags`), help texts (`cli::SERVER_FLAGS`).
 
-use coffer_cli::{Flag, HTTP_FLAGS};
-use coffer_types::parse_bool;
+use coffer_cli::{Flag, HTTP_FLAGS, SERVER_FLAGS, read_flags};
 use std::path::PathBuf;
 
 /// Command line of `server`.
@@ -47,19 +46,27 @@ pub struct Args {
     pub without_effect: Vec<String>,
 }
 
-/// Ignored flags with a value. They cause a warning, as do the flags of a client.
-const IGNORED_VALUES: &[&str] = &["experiment", "pprof-dump-dir", "dev-latency", "dev-latency-jitter"];
-/// Ignored flags without a value. They cause a warning.
-const IGNORED: &[&str] = &["exit-on-core-shutdown", "combine-logs", "disable-gated-logs", "dev-ha", "dev-transactional"];
-/// Unsupported flags, with an alternative. They cause an error.
-const REFUSED: &[(&str, &str)] = &[
-    ("recovery", "unseal keys cannot be recovered without the shares"),
-    ("dev-three-node", "start three servers whose storage stanzas name each other in retry_join"),
-    ("dev-four-cluster", "start several servers, and connect them by replication: see docs/tasks/replication.md"),
-    ("dev-auto-seal", "start a server with -config and a seal stanza"),
-    ("dev-skip-init", "start a server with -config: it waits for `operator init`"),
-    ("dev-leased-kv", "leases for key-value secrets are not supported"),
-    ("dev-cluster-json", "the server prints its addresses at the start"),
+/// Flags that the help doesn't list, or whose values the parser must not check: those may be empty, or have no effect.
+const UNLISTED: &[Flag] = &[
+    Flag::switch("dev-plugin-init", ""),
+    Flag::switch("help", "").or("h"),
+    Flag::text("log-rotate-bytes", ""),
+    Flag::text("log-rotate-duration", ""),
+    Flag::text("log-rotate-max-files", ""),
+    Flag::text("header", ""),
+    Flag::text("wrap-ttl", ""),
+];
+/// Flags without effect. They cause a warning, as do the flags of a client.
+const IGNORED: &[Flag] = &[
+    Flag::switch("combine-logs", ""),
+    Flag::switch("dev-ha", ""),
+    Flag::text("dev-latency", ""),
+    Flag::text("dev-latency-jitter", ""),
+    Flag::switch("dev-transactional", ""),
+    Flag::switch("disable-gated-logs", ""),
+    Flag::switch("exit-on-core-shutdown", ""),
+    Flag::text("experiment", ""),
+    Flag::text("pprof-dump-dir", ""),
 ];
 
 impl Args {
@@ -68,58 +75,33 @@ impl Args {
     /// # Errors
     /// With a text for the operator.
     pub fn parse(args: impl IntoIterator<Item = String>) -> Result<Self, String> {
-        let mut out = Self::default();
-        let mut args = args.into_iter();
-        while let Some(arg) = args.next() {
-            let Some(flag) = arg.strip_prefix("--").or_else(|| arg.strip_prefix('-')) else {
-                return Err(format!("unexpected argument {arg:?}: server takes flags only"));
-            };
-            let (name, inline) = match flag.split_once('=') {
-                Some((name, value)) => (name, Some(value.to_owned())),
-                None => (flag, None),
-            };
-            let is_on = match inline.as_deref() {
-                None => Ok(true),
-                Some(text) => parse_bool(text).ok_or_else(|| format!("invalid boolean value {text:?} for -{name}")),
-            };
-            // Start scripts pass all flags, with empty values for those that are not set.
-            let present = |text: String| (!text.is_empty()).then_some(text);
-            let mut value = || inline.clone().or_else(|| args.next()).ok_or_else(|| format!("flag needs an argument: -{name}"));
-            let of_client = HTTP_FLAGS.iter().find(|flag| flag.name == name || flag.alias == Some(name));
-            match name {
-                "config" => out.config.push(value()?.into()),
-                "log-level" => out.log_level = Some(value()?),
-                "log-format" => out.log_format = Some(value()?),
-                "log-file" => out.log_file = Some(value()?.into()),
-                "log-rotate-bytes" | "log-rotate-duration" | "log-rotate-max-files" => {
-                    out.log_rotation.extend(present(value()?).map(|text| (format!("-{name}"), text)));
-                }
-                "dev-tls-san" => out.dev_tls_names.extend(present(value()?)),
-                "dev-root-token-id" => out.dev_root_token = present(value()?),
-                "dev-listen-address" => out.dev_listen_address = present(value()?),
-                "dev" => out.dev = is_on?,
-                "dev-no-store-token" => out.dev_no_store_token = is_on?,
-                "dev-no-kv" => out.dev_no_kv = is_on?,
-                "dev-kv-v1" => out.dev_kv_v1 = is_on?,
-                "dev-tls" => out.dev_tls = is_on?,
-                "dev-tls-cert-dir" => out.dev_tls_cert_dir = present(value()?).map(PathBuf::from),
-                "dev-plugin-dir" => out.dev_plugin_dir = present(value()?).map(PathBuf::from),
-                "dev-plugin-init" => out.dev_skip_plugin_init = !is_on?,
-                "h" | "help" => out.help = true,
-                _ if IGNORED.contains(&name) || of_client.is_some_and(Flag::is_switch) => out.without_effect.push(format!("-{name}")),
-                _ if IGNORED_VALUES.contains(&name) || of_client.is_some() => {
-                    value()?;
-                    out.without_effect.push(format!("-{name}"));
-                }
-                _ => match REFUSED.iter().find(|(refused, _)| *refused == name) {
-                    Some((_, instead)) => return Err(format!("-{name} is not supported: {instead}")),
-                    None => return Err(format!("flag provided but not defined: -{name}")),
-                },
-            }
-        }
-        // These flags enable dev mode, as in Vault.
-        out.dev |= out.dev_tls || out.dev_kv_v1;
-        Ok(out)
+        let parsed = read_flags("server", &[UNLISTED, SERVER_FLAGS, IGNORED, HTTP_FLAGS], &Vec::from_iter(args))?;
+        // Start scripts pass all flags, with empty values for those that are not set.
+        let present = |name: &str| parsed.text(name).filter(|text| !text.is_empty()).map(str::to_owned);
+        let rotation = ["log-rotate-bytes", "log-rotate-duration", "log-rotate-max-files"];
+        let values = |name: &str| Vec::from_iter(parsed.list(name).iter().filter(|text| !text.is_empty()).cloned());
+        let ignored = IGNORED.iter().chain(HTTP_FLAGS).filter(|flag| parsed.has(flag.name));
+        Ok(Self {
+            config: parsed.list("config").iter().map(PathBuf::from).collect(),
+            // These flags enable dev mode, as in Vault.
+            dev: parsed.is("dev") || parsed.is("dev-tls") || parsed.is("dev-kv-v1"),
+            dev_root_token: present("dev-root-token-id"),
+            dev_listen_address: present("dev-listen-address"),
+            dev_no_store_token: parsed.is("dev-no-store-token"),
+            dev_no_kv: parsed.is("dev-no-kv"),
+            dev_kv_v1: parsed.is("dev-kv-v1"),
+            dev_tls: parsed.is("dev-tls"),
+            dev_tls_cert_dir: present("dev-tls-cert-dir").map(PathBuf::from),
+            dev_tls_names: values("dev-tls-san"),
+            dev_plugin_dir: present("dev-plugin-dir").map(PathBuf::from),
+            dev_skip_plugin_init: parsed.has("dev-plugin-init") && !parsed.is("dev-plugin-init"),
+            log_level: parsed.text("log-level").map(str::to_owned),
+            log_format: parsed.text("log-format").map(str::to_owned),
+            log_file: parsed.text("log-file").map(PathBuf::from),
+            log_rotation: rotation.into_iter().filter_map(|name| Some((format!("-{name}"), values(name).pop()?))).collect(),
+            help: parsed.help || parsed.has("help"),
+            without_effect: ignored.map(|flag| format!("-{}", flag.name)).collect(),
+        })
     }
 
     /// Adds settings of dev mode from the environment. Flags have priority.
@@ -144,7 +126,7 @@ mod tests {
         assert_eq!(parse(&["-config=a.hcl", "-config", "b", "-dev", "-dev-root-token-id=root"]), Ok(expected.clone()));
         assert_eq!(parse(&["--config=a.hcl", "--config=b", "-dev=true", "-dev-root-token-id", "root"]), Ok(expected));
         assert_eq!(parse(&["-dev=false"]).map(|args| args.dev), Ok(false));
-        let nothing = ["-dev-root-token-id=", "-dev-listen-address", "", "-dev-tls-cert-dir="];
+        let nothing = ["-dev-root-token-id=", "-dev-listen-address", "", "-dev-tls-cert-dir=", "-log-rotate-bytes=", "-dev-tls-san="];
         assert_eq!(parse(&nothing), Ok(Args::default()), "an empty value is none");
         assert_eq!(
             parse(&["-dev-ha", "-address", "a", "-tls-skip-verify"]).unwrap().without_effect,
@@ -156,7 +138,7 @@ mod tests {
 
     #[test]
     fn documented_flags_have_an_effect() {
-        for flag in coffer_cli::SERVER_FLAGS {
+        for flag in SERVER_FLAGS {
             let args = parse(&[&format!("-{}=true", flag.name)]).unwrap();
             assert!(args != Args::default() && args.without_effect.is_empty(), "-{}", flag.name);
         }

@@ -40,13 +40,11 @@ pub fn main(name: &str, words: &[String], cloud: CloudAccess) -> ExitCode {
 }
 
 fn start(role: Role, name: &str, words: &[String], cloud: CloudAccess) -> Result<u8, String> {
-    let parsed = Parsed::read(&[AGENT_FLAGS, UNLISTED, HTTP_FLAGS], words).map_err(|text| format!("{text}\n\n{}", cli::help_of(name)))?;
+    let parsed =
+        cli::read_flags(name, &[AGENT_FLAGS, UNLISTED, HTTP_FLAGS], words).map_err(|text| format!("{text}\n\n{}", cli::help_of(name)))?;
     if parsed.help {
         say(&cli::help_of(name));
         return Ok(0);
-    }
-    if let Some(word) = parsed.args.first() {
-        return Err(format!("unexpected argument {word:?}: {name} takes flags only"));
     }
     if let Some(flag) = REFUSED.iter().find(|flag| parsed.is(flag)) {
         return Err(format!("-{flag} is not supported: {name} always sends its requests"));

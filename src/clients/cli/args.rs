@@ -92,7 +92,7 @@ impl Flag {
             Kind::Pairs => value.contains('='),
         };
         let reason = match self.kind {
-            Kind::Switch => "parse error",
+            Kind::Switch if !is_valid => return Err(format!("invalid boolean value {value:?} for -{}: parse error", self.name)),
             Kind::Number => "not a whole number",
             Kind::Time | Kind::TimeOrSystem => "not a duration",
             _ => "missing = in KV pair",
@@ -358,7 +358,7 @@ mod tests {
         check_error("-field", "flag needs an argument: -field");
         check_error("-ttl=soon", "invalid value \"soon\" for flag -ttl: not a duration");
         check_error("-n=x", "invalid value \"x\" for flag -n: not a whole number");
-        check_error("-force=maybe", "invalid value \"maybe\" for flag -force: parse error");
+        check_error("-force=maybe", "invalid boolean value \"maybe\" for -force: parse error");
         check_error("---x", "bad flag syntax: ---x");
     }
 }

@@ -97,6 +97,18 @@ pub fn help_of(command: &str) -> String {
     help::of("coffer", &[command.to_owned()])
 }
 
+/// Parses the words after a command that runs outside this module, and takes no arguments. An earlier group of `flags` has priority.
+///
+/// # Errors
+/// With a text for the user.
+pub fn read_flags(command: &str, flags: &[&'static [Flag]], words: &[String]) -> Result<Parsed, String> {
+    let parsed = Parsed::read(flags, words).map_err(|error| unsupported::explain(command, error).text)?;
+    match parsed.args.first() {
+        Some(word) if !parsed.help => Err(format!("unexpected argument {word:?}: {command} takes flags only")),
+        _ => Ok(parsed),
+    }
+}
+
 /// Runs a command line and returns the exit code. `args` is the complete argv, including the program name.
 pub fn run(args: Vec<String>, local: LocalTools) -> ExitCode {
     let program = args.first().and_then(|path| path.rsplit('/').next()).filter(|name| !name.is_empty()).unwrap_or("coffer").to_owned();

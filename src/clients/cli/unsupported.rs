@@ -21,6 +21,13 @@ const FLAGS: &[(&str, &[&str], &str)] = &[
         "it is a flag of Vault's command, which copies one storage to another. Coffer has one storage. To move in from Vault or OpenBao, \
          pass a backup of that server: coffer operator migrate -dry-run FILE",
     ),
+    ("server", &["recovery"], "unseal keys cannot be recovered without the shares"),
+    ("server", &["dev-three-node"], "start three servers whose storage stanzas name each other in retry_join"),
+    ("server", &["dev-four-cluster"], "start several servers, and connect them by replication: see docs/tasks/replication.md"),
+    ("server", &["dev-auto-seal"], "start a server with -config and a seal stanza"),
+    ("server", &["dev-skip-init"], "start a server with -config: it waits for `operator init`"),
+    ("server", &["dev-leased-kv"], "leases for key-value secrets are not supported"),
+    ("server", &["dev-cluster-json"], "the server prints its addresses at the start"),
 ];
 
 /// Fails if `words` begin with an unsupported command.
@@ -47,7 +54,7 @@ mod tests {
     use crate::args::Parsed;
     use crate::command;
 
-    /// The server and the agent parse their flags themselves.
+    /// The server and the agent have further flags, and tests of their own.
     #[test]
     fn each_command_and_flag_of_vault_works_or_is_refused_by_name() {
         let lines = include_str!("vault_flags.txt").lines().filter(|line| !line.starts_with('#'));

@@ -1,4 +1,4 @@
-//! Flags and help of `server`. The server parses its flags itself (`server::args`).
+//! Flags and help of `server`. The server reads their values (`server::args`).
 
 use crate::args::Flag;
 use crate::command::{Command, OutputKind};
