@@ -17,6 +17,7 @@ mod dashboards;
 mod dev;
 mod enforcement;
 mod events;
+mod finish_upgrade;
 mod folders;
 mod injector;
 mod listeners;

@@ -75,6 +75,7 @@ pub const TABLES: &[&[Command]] = &[
     operator::autopilot::COMMANDS,
     operator::copy::COMMANDS,
     operator::diagnose::COMMANDS,
+    operator::finish_upgrade::COMMANDS,
     operator::generate_root::COMMANDS,
     operator::init::COMMANDS,
     operator::inspect::COMMANDS,

@@ -50,6 +50,7 @@ fn a_primary_of_one_node_is_switched_over_and_back() {
     wait_for_findings(sites[0].active(), &sites[0].root, &[]);
     let (code, output, restarted) = restart_all(folder.path(), &mut sites, 3);
     assert!(code == 0 && restarted.len() == 3, "{output}");
+    assert!(!output.contains("finish-upgrade"), "no node has another release: {output}");
     let status = status(sites[0].active());
     assert_eq!((&status["mode"], &status["generation"]), (&json!("primary"), &json!(3)));
 }

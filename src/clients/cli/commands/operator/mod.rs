@@ -5,6 +5,7 @@
 pub mod autopilot;
 pub mod copy;
 pub mod diagnose;
+pub mod finish_upgrade;
 pub mod generate_root;
 pub mod init;
 pub mod inspect;

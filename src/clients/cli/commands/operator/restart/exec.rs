@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     fn target(node: &str) -> Target {
-        Target { site: "eu".into(), node: node.into(), url: "https://[::1]:8200".into() }
+        Target { site: "eu".into(), node: node.into(), url: "https://[::1]:8200".into(), release: Vec::new() }
     }
 
     #[test]

@@ -94,9 +94,9 @@ fn restart(run: &mut Invocation) -> Outcome {
     if !journal.done().is_empty() {
         run.warn(&format!("Continuing an interrupted run, which has restarted {} nodes. -again repeats them.", journal.done().len()));
     }
-    let targets = match command {
+    let (targets, has_upgraded) = match command {
         Some(command) if !is_dry_run => restart.restart_all(view, &command, &mut journal)?,
-        _ => pending,
+        _ => (pending, false),
     };
     if run.is_structured() {
         let nodes: Vec<_> = targets.iter().map(|it| json!({ "site": it.site, "node": it.node, "address": it.url })).collect();
@@ -106,6 +106,9 @@ fn restart(run: &mut Invocation) -> Outcome {
         targets.iter().for_each(|target| run.print(&format!("  {target}")));
     } else {
         run.print(&format!("Success! Restarted {} nodes.", targets.len()));
+    }
+    if has_upgraded {
+        run.warn(&format!("Once you no longer need to go back, finish the upgrade: {} operator finish-upgrade", run.program));
     }
     Ok(0)
 }
@@ -142,7 +145,8 @@ impl Restart<'_> {
         Ok(view)
     }
 
-    fn restart_all(&self, mut view: View, command: &RestartCommand, journal: &mut Journal) -> Result<Vec<Target>, Failure> {
+    /// Returns the restarted nodes, and whether any was upgraded.
+    fn restart_all(&self, mut view: View, command: &RestartCommand, journal: &mut Journal) -> Result<(Vec<Target>, bool), Failure> {
         let mut restarted = Vec::new();
         let mut former_primary = None;
         while let Some(target) = view.pending(journal.done()).into_iter().next() {
@@ -165,7 +169,8 @@ impl Restart<'_> {
             self.switch_over(&site)?;
         }
         journal.remove()?;
-        Ok(restarted)
+        let has_upgraded = restarted.iter().any(|target| view.is_upgraded(target));
+        Ok((restarted, has_upgraded))
     }
 
     /// A node also transfers its leadership when it is stopped, so a token of another site is no obstacle.

@@ -14,6 +14,8 @@ pub(super) struct Target {
     pub site: String,
     pub node: String,
     pub url: String,
+    /// The numbers of the node's release.
+    pub release: Vec<u64>,
 }
 
 impl fmt::Display for Target {
@@ -79,6 +81,7 @@ impl View {
             site: site.id.clone(),
             node: node.name.clone(),
             url: node.api_address.clone(),
+            release: release_of(node),
         };
         nodes.into_iter().map(target).collect()
     }
@@ -87,8 +90,38 @@ impl View {
         self.set.nodes().find(|(_, node)| node.api_address == target.url)
     }
 
+    /// Reports whether the node runs a later release than when `target` was read.
+    pub fn is_upgraded(&self, target: &Target) -> bool {
+        self.node(target).is_some_and(|(_, node)| release_of(node) > target.release)
+    }
+
     pub fn clearance(&self, target: &Target) -> Result<Clearance, Refusal> {
         let (site, node) = self.node(target).ok_or_else(|| Refusal::UnknownSite(target.site.clone()))?;
         self.set.may_stop(site, node)
+    }
+}
+
+/// Returns the numbers of a node's release, without its build.
+fn release_of(node: &Node) -> Vec<u64> {
+    let release = node.process.as_ref().and_then(|process| process.release.split(['-', '+']).next());
+    release.unwrap_or_default().split('.').map_while(|number| number.parse().ok()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use coffer_health::Process;
+
+    use super::*;
+
+    #[test]
+    fn only_a_later_release_is_an_upgrade() {
+        let view = |release: &str| {
+            let node = Node { process: Some(Process { release: release.to_owned(), ..Process::default() }), ..Node::default() };
+            View { set: Set { sites: vec![Site { nodes: vec![node], ..Site::default() }], ..Set::default() }, problems: Vec::new() }
+        };
+        let target = view("7.9.1+abc").pending(&BTreeSet::new()).remove(0);
+        for (release, expected) in [("7.10.0-dev+def", true), ("8.0.0+def", true), ("7.9.1+def", false), ("7.8.2+def", false)] {
+            assert_eq!(view(release).is_upgraded(&target), expected, "{release}");
+        }
     }
 }
