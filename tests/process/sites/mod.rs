@@ -53,6 +53,7 @@ mod plugins {
 }
 mod primary_calls;
 mod recovery;
+mod released;
 mod replication_set;
 mod roles;
 mod rollback;

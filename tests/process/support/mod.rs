@@ -35,6 +35,7 @@ pub mod plaintext_scanner;
 pub mod plugins;
 pub mod portable;
 pub mod relay;
+pub mod released;
 pub mod roles;
 pub mod root_rotation;
 pub mod scripted_server;
