@@ -119,21 +119,23 @@ impl Stages {
         }
     }
 
-    /// Runs all stages after the handler.
-    async fn commit_and_respond(
+    /// Runs all stages after the handler. As an `async fn`, its future would hold `reply` and `txn` twice.
+    fn commit_and_respond(
         &self,
         request: &AuthorizedRequest<'_>,
         reply: Reply,
         mut txn: Txn,
         row_lock: &mut RowLockGuard,
-    ) -> Result<Attempt<Response>, RequestError> {
+    ) -> impl Future<Output = Result<Attempt<Response>, RequestError>> {
         let version_change = self.publisher.version_change(request, &mut txn);
         let wrapping = WrapRequest::of(request, &reply);
-        let completed = match self.complete(request, reply, &Completion::new(wrapping), txn, row_lock).await? {
-            Attempt::Done(completed) => completed,
-            Attempt::Failed(failure) => return Ok(Attempt::Failed(failure)),
-        };
-        self.after_commit(request, completed, wrapping, version_change.as_deref(), row_lock).await.map(Attempt::Done)
+        async move {
+            let completed = match self.complete(request, reply, &Completion::new(wrapping), txn, row_lock).await? {
+                Attempt::Done(completed) => completed,
+                Attempt::Failed(failure) => return Ok(Attempt::Failed(failure)),
+            };
+            self.after_commit(request, completed, wrapping, version_change.as_deref(), row_lock).await.map(Attempt::Done)
+        }
     }
 
     /// Runs the external task of a request, and publishes its events.
