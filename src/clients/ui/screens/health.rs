@@ -29,16 +29,15 @@ pub async fn collect(ctx: &PageContext<'_>) -> Result<Report, ApiError> {
 
 /// Returns the report for the status light; `None` if there is no current one. `has_failed_link` refers to the links of this site.
 pub async fn current(ctx: &PageContext<'_>, has_failed_link: bool) -> Option<Report> {
-    if let Some(collected) = ctx.health.get() {
-        return collected.clone();
-    }
-    let cached = read(ctx, ApiCall::read(REPORT).with("cached", "true")).await.ok()?;
-    let age_ms = ctx.node.now().0.saturating_sub(cached.set.now_ms);
-    let lacks_cause = has_failed_link && cached.severity < Severity::Warning;
-    if lacks_cause || ctx.is_refresh() && age_ms > REFRESHED_AGE_MAX_MS {
-        return collect(ctx).await.ok();
-    }
-    (age_ms <= CACHED_AGE_MAX_MS).then_some(cached)
+    let age_ms = |report: &Report| ctx.node.now().0.saturating_sub(report.set.now_ms);
+    let report = if let Some(collected) = ctx.health.get() {
+        collected.clone()?
+    } else {
+        let cached = read(ctx, ApiCall::read(REPORT).with("cached", "true")).await.ok()?;
+        let lacks_cause = has_failed_link && cached.severity < Severity::Warning;
+        if lacks_cause || ctx.is_refresh() && age_ms(&cached) > REFRESHED_AGE_MAX_MS { collect(ctx).await.ok()? } else { cached }
+    };
+    (age_ms(&report) <= CACHED_AGE_MAX_MS).then_some(report)
 }
 
 async fn read(ctx: &PageContext<'_>, call: ApiCall) -> Result<Report, ApiError> {
