@@ -140,12 +140,16 @@ mod tests {
     use crate::testing::TestNode;
     use coffer_types::Generation;
 
-    #[test]
-    fn a_filter_without_a_version_replaces_the_published_one() {
-        let (set, mut txn) = (SetId::new("set"), TestNode::new().context.begin().unwrap());
+    #[tokio::test]
+    async fn a_filter_without_a_version_replaces_the_published_one() {
+        let (set, ctx) = (SetId::new("set"), TestNode::new().context);
+        let mut txn = ctx.begin().unwrap();
         let published = StoredFilter::removed(FilterVersion::new(Generation(2), Timestamp(9)));
         txn.put_json(keys::set_filter(&set, "eu"), &published);
         txn.put_json(keys::paths_filter("eu"), &json!({ "mode": "deny", "paths": ["payroll/"] }));
+        ctx.commit(txn, ctx.now()).await.unwrap();
+
+        let mut txn = ctx.begin().unwrap();
         publish_filters(&mut txn, &set, FilterVersion::new(Generation(1), Timestamp(1))).unwrap();
         for row in [keys::set_filter(&set, "eu"), keys::paths_filter("eu")] {
             let filter: StoredFilter = txn.get_json(&row).unwrap().unwrap();
