@@ -221,8 +221,8 @@ impl IdentityApi {
     pub(super) fn entity_info(&self, txn: &mut Txn, id: &str) -> Result<Option<Map<String, Value>>, EngineError> {
         let Some(known) = resolve(txn, id)? else { return Ok(None) };
         let Some(row) = txn.get_json::<EntityRow>(&keys::entity(&known.entity.id))? else { return Ok(None) };
-        let all: Vec<&String> = known.entity.groups.iter().map(|group| &group.id).collect();
-        let inherited: Vec<&&String> = all.iter().filter(|id| !known.direct.contains(id)).collect();
+        let inherited: Vec<&String> = known.entity.groups.iter().map(|group| &group.id).filter(|id| !known.direct.contains(id)).collect();
+        let all: Vec<&String> = known.direct.iter().chain(inherited.iter().copied()).collect();
         let aliases: Vec<_> = aliases_of(txn, &row.id)?.iter().map(|(_, alias)| self.alias_info(alias)).collect();
         Ok(Some(object(json!({
             "id": row.id,
