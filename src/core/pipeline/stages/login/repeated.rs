@@ -49,8 +49,8 @@ impl Logins {
         if !self.stores_portable_token(request, grant, txn)? {
             return Ok(None);
         }
-        // The repetition can't log in again, so it must find the token even at a node that reads no salt.
-        if reply.spends_credentials {
+        // The repetition can't log in again, so it must find the token even at a node that reads no salt, until the upgrade is finished.
+        if reply.spends_credentials && !self.context.is_upgraded()? {
             return Ok(Some(login.unsalted_token()));
         }
         Ok(Some(login.record_token(txn, self.context.entropy.as_ref(), request.ctx.now)))
