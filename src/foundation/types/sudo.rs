@@ -68,6 +68,7 @@ const PATHS: &[&str] = &[
     "sys/storage/raft/snapshot-auto/credentials/+",
     "sys/storage/raft/snapshot-auto/set-config",
     "sys/storage/raft/snapshot-auto/set-config/+",
+    "sys/upgrade/finish",
 ];
 
 /// Reports whether a call to `path` requires `sudo`.

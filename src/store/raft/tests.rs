@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 
 use super::apply::adapter::stored_state;
 use super::network::transport::RaftRpc;
-use super::network::wire::{decode, encode};
+use super::network::wire::{decode, encode_vote_request};
 use super::testing::{Group, MessageDirection, StateLocation, member, options, put, wait_until, write};
 use super::types::{Types, Vote, log_id as id};
 use super::{CommitError, Consensus, MembershipError, RaftConfig, StartError};
@@ -353,7 +353,7 @@ async fn a_restarted_node_votes_for_no_other_node_before_its_granted_lease_expir
     group.cut(at, true);
     group.start(at).await;
     let receiver = group.nodes[at].raft().receiver();
-    let request = encode(&VoteRequest::<Types>::new(Vote::new(99, group.nodes[other].id.0), Some(id(98, 999))));
+    let request = encode_vote_request(&VoteRequest::<Types>::new(Vote::new(99, group.nodes[other].id.0), Some(id(98, 999))));
     for call in [RaftRpc::PreVote, RaftRpc::Vote] {
         let response: VoteResponse<Types> = decode(&receiver.call(call, request.clone()).await.unwrap()).unwrap();
         assert!(!response.vote_granted, "{response:?}");

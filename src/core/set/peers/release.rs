@@ -30,3 +30,21 @@ impl Peers {
 pub(super) fn unconfirmed_release(reason: &str) -> EngineError {
     EngineError::Unavailable(format!("the primary has refused a call ({reason}). If that lasts, it {}", ReleaseError::Unsupported))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::Ordering;
+
+    use crate::set::controller::tests::{primary, secondary};
+
+    #[tokio::test]
+    async fn a_secondary_follows_only_a_primary_that_reads_the_probe() {
+        let primary = primary().await;
+        let (secondary, client) = secondary(&primary, "eu", 21).await;
+        let peers = &secondary.core.replication().peers;
+        peers.admit_primary().await.unwrap();
+        client.is_down.store(true, Ordering::Relaxed);
+        let error = peers.admit_primary().await.unwrap_err().to_string();
+        assert!(error.contains("upgrade to 0.3.0 first"), "{error}");
+    }
+}

@@ -43,7 +43,8 @@ fn wait_for_log(node: &Node, text: &str) {
 #[test]
 fn an_upgrade_is_finished_once_all_sites_run_this_release() {
     let released = released();
-    let Pair { mut primary, mut secondary, tester, .. } = start_pair_with(1, |node| node.program.clone_from(&released));
+    let pair = start_pair_with(1, |node| node.program.clone_from(&released));
+    let Pair { mut primary, mut secondary, tester, .. } = pair;
     let (keys, root) = (primary.keys.clone(), primary.root.clone());
     upgrade_node(&mut primary, 0, &keys);
     wait_for_refusal(primary.active(), &root, "\"s1\" does not: the active node runs an earlier version");
