@@ -56,7 +56,12 @@ fn open_full(release: &str) {
     }
     for (path, expected) in seen.as_object().unwrap() {
         if path.contains('/') && !expected.is_null() && !CHANGING_PATHS.iter().any(|prefix| path.starts_with(prefix)) {
-            check_equal(expected, &data(&node, path, root), path);
+            let mut actual = data(&node, path, root);
+            // The archives have the groups of an entity sorted by id.
+            if let Some(Value::Array(ids)) = actual.get_mut("group_ids") {
+                ids.sort_by_key(Value::to_string);
+            }
+            check_equal(expected, &actual, path);
         }
     }
     for path in FOLDERS.split_whitespace() {

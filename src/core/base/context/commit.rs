@@ -35,15 +35,15 @@ pub enum Commit {
 /// The reason why a transaction must run again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// A row that it has read has changed, here or on the primary.
+    /// A row that the transaction has read has changed, here or on the primary.
     RowChanged,
-    /// It has waited for the lock of a row, whose holder may have changed that row.
+    /// The transaction has waited for the lock of a row, whose holder may have changed that row.
     RowLocked,
-    /// A group of other writers has proposed one of its rows.
+    /// A group of other writers has proposed a row of the transaction.
     RowProposed,
-    /// It has read the proposed rows of a group, and can't join that group.
+    /// The transaction has read the proposed rows of a group, and can't join that group.
     CannotJoinGroup,
-    /// Its group was not committed.
+    /// The group of the transaction was not committed.
     GroupAborted,
     /// This cluster has been promoted, or its demotion was cancelled.
     RoleChanged,

@@ -8,7 +8,7 @@ use coffer_types::release::Release;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a change requires of the nodes.
+/// The requirement of a change on the nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeCheck {
     /// Each node responds: a promise of the set depends on all of them.

@@ -28,6 +28,7 @@ use coffer_types::{Generation, Secret, SetId, WalIndex};
 pub struct FlakyMemberClient {
     direct: Direct,
     pub is_down: AtomicBool,
+    pub reads_no_requests: AtomicBool,
     /// Replaces the primary's response to `history`.
     pub history: parking_lot::Mutex<Option<HistoryResponse>>,
 }
@@ -68,7 +69,11 @@ impl MemberClient for FlakyMemberClient {
         state: &SiteState,
         delivery: Delivery,
     ) -> Result<SiteState, CallError> {
-        self.reachable()?.discover(addrs, identity, state, delivery).await
+        let primary = self.reachable()?;
+        if state.request.is_some() && self.reads_no_requests.load(Ordering::Relaxed) {
+            return Err(CallError::Rejected(coffer_sdk::EngineError::Unsupported));
+        }
+        primary.discover(addrs, identity, state, delivery).await
     }
     async fn call(
         &self,
@@ -101,7 +106,7 @@ pub async fn primary() -> TestCore {
 /// A secondary of `primary` with as many records (nothing is shipped in these tests), and the client for its calls.
 pub async fn secondary(primary: &TestCore, id: &str, seed: u64) -> (TestCore, Arc<FlakyMemberClient>) {
     let direct = Direct(primary.core.clone(), Arc::default());
-    let line = Arc::new(FlakyMemberClient { direct, is_down: AtomicBool::new(false), history: None.into() });
+    let line = Arc::new(FlakyMemberClient { direct, is_down: false.into(), reads_no_requests: false.into(), history: None.into() });
     let core = TestCore::linked(&[], seed, line.clone()).await;
     let token = ActivationToken::read(&token_for(primary, id).await).unwrap();
     let target = JoinTarget { leader_api_addr: "http://primary".to_owned(), ..JoinTarget::default() };

@@ -5,7 +5,7 @@ use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 
 use super::Peers;
-use super::release::unconfirmed_release;
+use super::release::unsupported_primary;
 use crate::set::protocol::{CallError, CheckAddrs, SiteState};
 use crate::set::record::{KnownPrimary, Site, members, own_authority};
 use crate::set::site::cannot;
@@ -19,13 +19,13 @@ impl Peers {
     /// Of a cluster that joins `set`: requests the test from `primary`. Returns a warning if it fails for the addresses of the nodes.
     ///
     /// # Errors
-    /// If it fails for a configured `site_addr`, or the primary refuses the call.
+    /// If it fails for a configured `site_addr`, or the primary's release is unsupported.
     pub async fn request_addr_check(&self, primary: &KnownPrimary, set: &str) -> Result<Option<String>, EngineError> {
         let call = CheckAddrs(self.site.own_site(&mut self.site.begin()?)?);
         let ours = SiteState { set: set.to_owned(), ..SiteState::default() };
         match (self.call_primary_as(ours, primary, call).await, &self.site.site_addr) {
             (Ok(()), _) => Ok(None),
-            (Err(CallError::NotSent(reason)), _) => Err(unconfirmed_release(&reason)),
+            (Err(CallError::Rejected(EngineError::Unsupported)), _) => Err(unsupported_primary()),
             (Err(CallError::Rejected(EngineError::Invalid(reason))), None) => Ok(Some(format!("{reason}. {WITHOUT_WAY_BACK}"))),
             (Err(CallError::Rejected(EngineError::Invalid(reason))), Some(_)) => {
                 Err(cannot(&format!("{reason}. Correct site_addr or the load balancer, and repeat the call with the same token")))

@@ -17,18 +17,17 @@ impl Peers {
         if is_listed || self.site.role().sync() == Some(SyncState::Initial) {
             return Ok(());
         }
-        self.call_primary(&primary, ProbeRelease).await.or_else(|error| match error {
-            // Only a supported release reads the request, and so can reject the caller.
-            CallError::Rejected(_) => Ok(()),
-            CallError::NotSent(reason) => Err(unconfirmed_release(&reason)),
-            CallError::Unknown(reason) => Err(EngineError::Unavailable(reason)),
-        })
+        match self.call_primary(&primary, ProbeRelease).await {
+            Err(CallError::Rejected(EngineError::Unsupported)) => Err(unsupported_primary()),
+            Ok(()) | Err(CallError::Rejected(_)) => Ok(()),
+            Err(CallError::NotSent(reason) | CallError::Unknown(reason)) => Err(EngineError::Unavailable(reason)),
+        }
     }
 }
 
-/// Returns the error for a primary that has refused a call which every supported release accepts.
-pub(super) fn unconfirmed_release(reason: &str) -> EngineError {
-    EngineError::Unavailable(format!("the primary has refused a call ({reason}). If that lasts, it {}", ReleaseError::Unsupported))
+/// Returns the error for a primary that can't read a call which every supported release has.
+pub(super) fn unsupported_primary() -> EngineError {
+    EngineError::Invalid(format!("the primary {}", ReleaseError::Unsupported))
 }
 
 #[cfg(test)]
@@ -43,8 +42,10 @@ mod tests {
         let (secondary, client) = secondary(&primary, "eu", 21).await;
         let peers = &secondary.core.replication().peers;
         peers.admit_primary().await.unwrap();
-        client.is_down.store(true, Ordering::Relaxed);
-        let error = peers.admit_primary().await.unwrap_err().to_string();
-        assert!(error.contains("upgrade to 0.3.0 first"), "{error}");
+        for (fault, reason) in [(&client.reads_no_requests, "upgrade to 0.3.0 first"), (&client.is_down, "no route")] {
+            fault.store(true, Ordering::Relaxed);
+            let error = peers.admit_primary().await.unwrap_err().to_string();
+            assert!(error.contains(reason), "{error}");
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! What each call to another site declares, and how it can fail.
+//! Calls to other sites: their declarations and errors.
 
 use coffer_sdk::EngineError;
 
@@ -10,7 +10,7 @@ pub trait Call {
     const DELIVERY: Delivery;
 }
 
-/// What the transport does when a call may have run, but no reply has arrived.
+/// Behavior of the transport when a call may have run, but no reply has arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delivery {
     /// The call is sent again. Its handler may run twice, even concurrently.
@@ -28,7 +28,7 @@ pub enum CallError {
     /// The call may have run.
     #[error("{0}")]
     Unknown(String),
-    /// The site has responded with an error.
+    /// The site has responded with an error: [`EngineError::Unsupported`] if it can't read the request.
     #[error("{0}")]
     Rejected(EngineError),
 }

@@ -10,6 +10,7 @@ use coffer_core::{BootstrapPackage, ForwardError, PeerNodeService, PrimaryWriteR
 use coffer_crypto::cert::PeerCredentials;
 use coffer_failover::{Envelope, Response};
 use coffer_raft::RaftStatus;
+use coffer_sdk::EngineError;
 use coffer_shipping::link::{Duplex, FromPrimary, FromSecondary, LinkError};
 use coffer_state_machine::WalLog;
 use coffer_types::WalIndex;
@@ -34,6 +35,9 @@ pub enum SiteError {
     /// The node does not admit the caller. The call has not run.
     #[error("{0}")]
     Refused(String),
+    /// The node can't read the request, so the call has not run.
+    #[error("it can't read the request")]
+    Unreadable,
     /// The call may have run.
     #[error("{0}")]
     Unknown(String),
@@ -44,6 +48,7 @@ impl From<SiteError> for CallError {
         match error {
             SiteError::Unreachable(reason) => Self::NotSent(reason),
             SiteError::Refused(reason) => Self::not_admitted(reason),
+            SiteError::Unreadable => Self::Rejected(EngineError::Unsupported),
             SiteError::Unknown(reason) => Self::Unknown(reason),
         }
     }
@@ -52,7 +57,7 @@ impl From<SiteError> for CallError {
 impl From<SiteError> for ForwardError {
     fn from(error: SiteError) -> Self {
         match error {
-            SiteError::Unreachable(reason) => Self::Unreachable(reason),
+            SiteError::Unreachable(_) | SiteError::Unreadable => Self::Unreachable(error.to_string()),
             SiteError::Refused(reason) => Self::Refused(reason),
             SiteError::Unknown(reason) => Self::Unknown(reason),
         }
@@ -62,7 +67,7 @@ impl From<SiteError> for ForwardError {
 impl From<SiteError> for LinkError {
     fn from(error: SiteError) -> Self {
         match error {
-            SiteError::Unreachable(reason) => Self::Unreachable(reason),
+            SiteError::Unreachable(_) | SiteError::Unreadable => Self::Unreachable(error.to_string()),
             SiteError::Refused(reason) => Self::Refused(reason),
             SiteError::Unknown(reason) => Self::Broken(reason),
         }

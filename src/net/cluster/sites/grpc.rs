@@ -156,7 +156,10 @@ impl SiteConnection for GrpcConnection {
     }
 
     async fn discover(&self, state: &SiteState) -> Result<SiteState, SiteError> {
-        let response = self.client().discover(link_wire::site_state(state)).await?;
+        let response = self.client().discover(link_wire::site_state(state)).await.map_err(|status| match Failure::of(&status) {
+            Failure::Answered(Code::InvalidArgument | Code::Unimplemented, _) => SiteError::Unreadable,
+            _ => status.into(),
+        })?;
         serde_json::from_slice(&response.into_inner().json).map_err(invalid_response)
     }
 
@@ -174,8 +177,7 @@ fn invalid_response(error: impl ToString) -> SiteError {
 impl From<Status> for SiteError {
     fn from(status: Status) -> Self {
         match Failure::of(&status) {
-            Failure::NotSent(reason)
-            | Failure::Answered(Code::FailedPrecondition | Code::InvalidArgument | Code::Unimplemented, reason) => {
+            Failure::NotSent(reason) | Failure::Answered(Code::FailedPrecondition | Code::InvalidArgument, reason) => {
                 Self::Unreachable(reason)
             }
             Failure::Answered(Code::PermissionDenied, reason) => Self::Refused(reason),
