@@ -1,4 +1,4 @@
-//! All that this release knows of other releases. Each release empties this module, and fills it again.
+//! Compatibility with other releases. Each release empties this module, and fills it again.
 //!
 //! A node reports its release as a list of names. The *floor* is the earliest release that may be part of a set: the previous one, and this
 //! one once the upgrade is finished. The modules `release` of `raft` and `core` enforce it.

@@ -75,9 +75,11 @@ impl ReleaseGate {
         Ok(())
     }
 
-    /// Handles a failed message to a node, which may restart with another program. One that has run this release has its guard.
+    /// Handles a failed message to a node, which may restart with another program. After the upgrade, its guard prevents that.
     pub fn record_failure(&self, id: NodeId) {
-        self.admitted.lock().retain(|admitted, release| *admitted != id || *release == Release::Current);
+        if self.floor() < Release::Current {
+            self.admitted.lock().remove(&id);
+        }
     }
 
     /// Stops the process if its leader runs an unsupported release: this node was upgraded too early.

@@ -13,10 +13,10 @@ use crate::types::{Types, Vote, log_id};
 use coffer_state_machine::{Batch, Command, Op};
 use coffer_types::release::{NAMES, upgraded_row};
 
-/// Restarts a follower that has reported the previous release with `names`. Returns whether it then gets entries and votes.
-async fn returns_with(names: &'static [&'static str], is_upgraded: bool) -> bool {
+/// Restarts a follower that has reported `before` with `names`. Returns whether it then gets entries and votes.
+async fn returns_with(before: &'static [&'static str], names: &'static [&'static str], is_upgraded: bool) -> bool {
     let mut group = Group { wires: Default::default(), nodes: Vec::new(), tune: |_| {} };
-    group.wires.lock().releases.insert(coffer_types::NodeId(3), &NAMES[1..]);
+    group.wires.lock().releases.insert(coffer_types::NodeId(3), before);
     group.form(StateLocation::Disk).await;
     let (leader, returning) = (group.leader(None).await, 2);
     assert_ne!(leader, returning);
@@ -49,11 +49,13 @@ async fn returns_with(names: &'static [&'static str], is_upgraded: bool) -> bool
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_below_the_floor_gets_no_entries_and_no_votes_until_it_is_upgraded() {
-    assert!(!returns_with(&NAMES[2..], false).await);
+    for before in [&NAMES[..], &NAMES[1..]] {
+        assert!(!returns_with(before, &NAMES[2..], false).await);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_previous_release_is_a_member_until_the_upgrade_is_finished() {
-    assert!(returns_with(&NAMES[1..], false).await);
-    assert!(!returns_with(&NAMES[1..], true).await);
+    assert!(returns_with(&NAMES[1..], &NAMES[1..], false).await);
+    assert!(!returns_with(&NAMES[1..], &NAMES[1..], true).await);
 }
