@@ -1,4 +1,4 @@
-//! Keeps nodes below the [floor](coffer_types::release) out of the group.
+//! Keeps nodes below the [floor](mod@coffer_types::release) out of the group.
 //!
 //! Such a node gets no entries and no votes, so it neither applies nor leads what it would damage. The downgrade guard keeps its program
 //! from starting on this node's data.

@@ -1,4 +1,4 @@
-//! Keeps a secondary from following a primary below the [floor](coffer_types::release). The primary checks its secondaries by their reports.
+//! Keeps a secondary from following a primary below the [floor](mod@coffer_types::release). The primary checks its secondaries by their reports.
 
 use super::Peers;
 use crate::set::protocol::{CallError, ProbeRelease};

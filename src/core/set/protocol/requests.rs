@@ -24,7 +24,7 @@ pub enum MemberRequest {
         /// A generation that the member must accept first.
         fence: Option<u64>,
     },
-    /// Checks the member's nodes and DR secondaries, as this name of a [release](coffer_types::release) requires.
+    /// Checks the member's nodes and DR secondaries, as this name of a [release](mod@coffer_types::release) requires.
     CheckFeature(String),
     /// Checks that the member's nodes and DR secondaries respond.
     #[serde(alias = "check_portable", alias = "check_history")]
