@@ -32,7 +32,7 @@ pub struct SealStatus {
     pub nonce: String,
     /// Version of the supported API.
     pub version: &'static str,
-    /// See [`coffer_types::release`].
+    /// See [`coffer_types::release()`].
     pub coffer_release: &'static str,
     /// Build date.
     pub build_date: &'static str,
