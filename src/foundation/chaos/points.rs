@@ -89,7 +89,7 @@ mod tests {
     #[test]
     fn the_table_lists_exactly_the_failpoints_of_the_code() {
         let mut names = BTreeSet::new();
-        named_in(Path::new(".."), &mut names);
+        named_in(Path::new("../.."), &mut names);
         // Hit without the macro.
         names.extend(["test.hooked", "test.socket"].map(str::to_owned));
         // From a comment that explains the macro.
