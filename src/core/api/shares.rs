@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::UnauthenticatedAccess;
+use crate::access::token::TokenStore;
 use crate::base::SystemHandler::AsyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, SystemHandler};
 use crate::node::seal::{RekeyRequest, RekeyTarget, Seal, SealError};
@@ -248,11 +249,12 @@ static REKEY: [[Endpoint; 14]; 2] = [rekey(Access::Policy), rekey(Access::Unauth
 pub type UnauthenticatedAccessSwitch = Arc<ArcSwap<UnauthenticatedAccess>>;
 
 /// Services of [`KeyShareApi`].
-type ShareServices = (Arc<Seal>, [Arc<Replication>; 2], UnauthenticatedAccessSwitch);
+type ShareServices = (Arc<Seal>, Arc<TokenStore>, [Arc<Replication>; 2], UnauthenticatedAccessSwitch);
 
 /// `sys/generate-root` or `sys/rekey`.
 pub struct KeyShareApi {
     seal: Arc<Seal>,
+    tokens: Arc<TokenStore>,
     /// Performance and DR replication.
     replication: [Arc<Replication>; 2],
     unauthenticated: UnauthenticatedAccessSwitch,
@@ -261,18 +263,18 @@ pub struct KeyShareApi {
 
 impl KeyShareApi {
     /// `sys/generate-root`.
-    pub fn generate_root((seal, replication, unauthenticated): ShareServices) -> Self {
-        Self { seal, replication, unauthenticated, lines: |access| &GENERATE_ROOT[usize::from(access.generate_root)] }
+    pub fn generate_root((seal, tokens, replication, unauthenticated): ShareServices) -> Self {
+        Self { seal, tokens, replication, unauthenticated, lines: |access| &GENERATE_ROOT[usize::from(access.generate_root)] }
     }
 
     /// `sys/replication/dr/secondary/generate-operation-token`.
-    pub fn dr_operation_token((seal, replication, unauthenticated): ShareServices) -> Self {
-        Self { seal, replication, unauthenticated, lines: |_| DR_TOKEN }
+    pub fn dr_operation_token((seal, tokens, replication, unauthenticated): ShareServices) -> Self {
+        Self { seal, tokens, replication, unauthenticated, lines: |_| DR_TOKEN }
     }
 
     /// `sys/rekey`.
-    pub fn rekey((seal, replication, unauthenticated): ShareServices) -> Self {
-        Self { seal, replication, unauthenticated, lines: |access| &REKEY[usize::from(access.rekey)] }
+    pub fn rekey((seal, tokens, replication, unauthenticated): ShareServices) -> Self {
+        Self { seal, tokens, replication, unauthenticated, lines: |access| &REKEY[usize::from(access.rekey)] }
     }
 }
 
@@ -283,20 +285,26 @@ impl SystemApi for KeyShareApi {
 }
 
 impl KeyShareApi {
-    /// Adds warnings for secondaries that have not received the new key shares yet: their nodes are unsealed with the previous ones.
-    async fn with_secondaries(&self, mut reply: Reply) -> Result<Reply, EngineError> {
-        let Body::Bare(data) = &mut reply.body else { return Ok(reply) };
-        let is_valid = data.get("complete") == Some(&json!(true)) && data.get("verification_required") != Some(&json!(true));
-        let has_shares = data.get("keys") != Some(&json!([]));
-        if is_valid && has_shares {
+    /// After the last share, replaces the token keys of an earlier root key, and warns of secondaries that still have the previous shares.
+    /// Never fails: the reply may have the only copy of the new shares.
+    async fn finish_rekey(&self, mut reply: Reply) -> Reply {
+        let Body::Bare(data) = &mut reply.body else { return reply };
+        if data.get("complete") != Some(&json!(true)) || data.get("verification_required") == Some(&json!(true)) {
+            return reply;
+        }
+        let mut warnings = Vec::new();
+        if let Err(error) = self.tokens.replace_outdated_keys().await {
+            warnings.push(format!("The keys of batch tokens and wrapping tokens are not replaced yet, and the node retries that: {error}"));
+        }
+        if data.get("keys") != Some(&json!([])) {
             let behind = futures::future::join_all(self.replication.iter().map(|replication| replication.site.secondaries_behind())).await;
             let keys_created = self.seal.status().ok().and_then(|status| status.keys_created).unwrap_or_default();
-            let warnings: Vec<String> = behind.iter().flatten().map(|id| secondary_warning(id, &keys_created)).collect();
-            if !warnings.is_empty() {
-                data.insert("warnings".to_owned(), json!(warnings));
-            }
+            warnings.extend(behind.iter().flatten().map(|id| secondary_warning(id, &keys_created)));
         }
-        Ok(reply)
+        if !warnings.is_empty() {
+            data.insert("warnings".to_owned(), json!(warnings));
+        }
+        reply
     }
 
     /// Runs `work` if the cluster has recovery shares.
@@ -335,13 +343,13 @@ impl KeyShareApi {
         done(self.seal.rekey_cancel())
     }
     async fn rekey_share(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
-        self.with_secondaries(bare(self.seal.rekey_update(&fields(call)?).await)?).await
+        Ok(self.finish_rekey(bare(self.seal.rekey_update(&fields(call)?).await)?).await)
     }
     async fn verify_status(&self) -> Result<Reply, EngineError> {
         bare(self.seal.rekey_verify_status())
     }
     async fn verify_share(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
-        self.with_secondaries(bare(self.seal.rekey_verify(&fields(call)?).await)?).await
+        Ok(self.finish_rekey(bare(self.seal.rekey_verify(&fields(call)?).await)?).await)
     }
     async fn verify_restart(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
         may_cancel(call, &self.seal.rekey_verify_status().map_err(engine_error)?.nonce)?;

@@ -24,8 +24,12 @@ impl Services {
             api::MountsApi::new(MountClass::Secret, self.context.clone(), self.mounts.clone(), self.leases.clone(), self.jobs.clone());
         let auth_mounts =
             api::MountsApi::new(MountClass::Auth, self.context.clone(), self.mounts.clone(), self.leases.clone(), self.jobs.clone());
-        let share_operations =
-            (self.seal.clone(), [self.replication.clone(), self.dr_replication.clone()], self.unauthenticated_access.clone());
+        let share_operations = (
+            self.seal.clone(),
+            self.tokens.clone(),
+            [self.replication.clone(), self.dr_replication.clone()],
+            self.unauthenticated_access.clone(),
+        );
         let system: Vec<Arc<dyn SystemBackend>> = vec![
             Arc::new(api::InternalUiApi { mounts: self.mounts.clone(), policies: self.policies.clone() }),
             Arc::new(api::NamespacesApi { context: self.context.clone(), mounts: self.mounts.clone() }),

@@ -82,7 +82,7 @@ fn an_earlier_backup_restores_under_the_new_keys_and_the_old_keys_open_no_later_
     replace_root_key(&mut primary, REKEY);
     let node = primary.active();
     let rejects_batch_token = || node.get("auth/token/lookup-self", batch).is_some_and(|(code, _)| code == 403);
-    wait_until("the key of batch tokens is replaced", TIMEOUT, rejects_batch_token);
+    assert!(rejects_batch_token(), "the key of batch tokens is replaced before the response");
     put(node, &root, "after", "after");
     snapshot(node, &root, &["save", &after], 0);
     assert!(snapshot(&thief.nodes[0], &root, &["restore", &after], 2).contains("different set of unseal keys"));

@@ -84,8 +84,8 @@ impl TokenStore {
         &self.activity
     }
 
-    /// Generates missing keys for hashing, encrypting and signing tokens, if this cluster may write them. The active node calls it when it
-    /// starts.
+    /// Generates missing keys for hashing, encrypting and signing tokens, and replaces outdated ones, if this cluster may write them. The
+    /// active node calls it when it starts.
     ///
     /// # Errors
     /// See [`WriteError`].
@@ -102,6 +102,7 @@ impl TokenStore {
                 }
                 Ok(())
             })
-            .await
+            .await?;
+        self.replace_outdated_keys().await
     }
 }
