@@ -38,6 +38,9 @@ const CHANGED: &str =
     "the snapshot was changed after it was made, or its seal is damaged; use the snapshot-force API to restore it all the same";
 const OTHER_SHARES: &str = "The unseal keys have changed since this snapshot was created. The keys from that time are valid again.";
 const PRESENT_KEYS: &str = "The root key was replaced after this snapshot was created. The present root key and unseal keys stay valid.";
+const ENDS_UPGRADE: &str = "the snapshot is of a cluster whose upgrade is finished, so the previous release could no longer start after this \
+                            restore. Run `coffer operator finish-upgrade` first, or force the restore";
+const UPGRADE_ENDED: &str = "The restore has finished the upgrade: the previous release can no longer start or join.";
 const LOST_KEY: &str = "the snapshot has an earlier root key, and an encryption key that a restore or a failover has since removed from the \
                         set. Secondaries could not decrypt it: restore it in a cluster without replication";
 const SEALED: &str = "The snapshot comes from a cluster with other keys. All nodes are sealed now: unseal them with the unseal keys of that \
@@ -49,7 +52,7 @@ const AUTO_UNSEALED: &str = "The snapshot comes from a cluster with other keys, 
 /// Options of a restore.
 #[derive(Clone, Copy, Debug)]
 pub struct RestoreOptions {
-    /// Accepts a snapshot with other keys, and the loss of rotated credentials.
+    /// Accepts a snapshot with other keys, the loss of rotated credentials, and the end of an upgrade.
     pub is_forced: bool,
     /// Leaves the cluster held.
     pub is_held: bool,
@@ -230,20 +233,28 @@ impl Snapshots {
     async fn plan(&self, id: &str, is_forced: bool) -> Result<Plan, EngineError> {
         let uploaded = ChunkReader::new(self.ctx.store.reader(), id);
         let found = run_blocking(move || look_through(uploaded)).await.map_err(|error| EngineError::Internal(error.to_string()))??;
+        let mut plan = self.plan_keys(&found, is_forced).await?;
         if found.is_upgraded && !self.ctx.is_upgraded()? {
-            // The restore stores the row that ends the way back.
+            if !is_forced {
+                return Err(EngineError::invalid(ENDS_UPGRADE));
+            }
             self.ctx.require_all_nodes(NodeCheck::Upgraded).await?;
+            plan.warnings.push(UPGRADE_ENDED.to_owned());
         }
+        Ok(plan)
+    }
+
+    async fn plan_keys(&self, found: &SnapshotContents, is_forced: bool) -> Result<Plan, EngineError> {
         let held = self.ctx.keys().map_err(|sealed| unavailable(&sealed))?;
         if let Ok((root, keyring)) = held.root.open_keyring(&found.keyring) {
             if !is_forced {
                 found.check_unchanged(&root)?;
             }
-            return self.plan_for_same_keys(&held, &root, &keyring, &found);
+            return self.plan_for_same_keys(&held, &root, &keyring, found);
         }
-        match self.root_key_by_unsealer(&found).await {
-            Some(root) => self.plan_for_same_unsealer(&root, &found, is_forced).await,
-            None if is_forced => self.plan_for_other_keys(&found),
+        match self.root_key_by_unsealer(found).await {
+            Some(root) => self.plan_for_same_unsealer(&root, found, is_forced).await,
+            None if is_forced => self.plan_for_other_keys(found),
             None => Err(EngineError::invalid(WRONG_KEYS)),
         }
     }

@@ -144,6 +144,22 @@ async fn what_is_no_snapshot_of_this_cluster_is_refused_and_changes_nothing() {
 
 /// The frame's checksum is right, but not the one that needs the root key.
 #[tokio::test]
+async fn a_snapshot_ends_the_way_back_only_by_force() {
+    let test = cluster(1).await;
+    let ctx = test.core.context();
+    let upgraded = save(&test).await;
+    let forget = ctx.write(|txn| {
+        txn.delete(coffer_types::release::upgraded_row());
+        Ok(())
+    });
+    forget.await.unwrap();
+    refused(&test, SAVE, &upgraded, "finish-upgrade").await;
+    assert!(!ctx.is_upgraded().unwrap());
+    assert!(restore(&test, FORCE, &upgraded).await.warnings.concat().contains("has finished the upgrade"));
+    assert!(ctx.is_upgraded().unwrap());
+}
+
+#[tokio::test]
 async fn a_snapshot_that_somebody_changed_needs_force() {
     let test = cluster(7).await;
     let saved = save(&test).await;
