@@ -42,6 +42,8 @@ pub const HAS_FILTERS: bool = true;
 pub const COMPARES_RANGES: bool = true;
 /// 0.3.0 reads `commits_entities` in a read index.
 pub const COMMITS_ENTITIES: bool = true;
+/// 0.3.0 reads `is_dr` in the positions of a history.
+pub const MARKS_DR_HISTORY: bool = true;
 
 /// Returns the row that exists once the upgrade to this release is finished. A sealed node can look it up too.
 pub fn upgraded_row() -> RowKey {

@@ -64,7 +64,7 @@ impl Reconciler {
         for wal in wals.iter().take(HISTORY_PROBES_MAX) {
             positions.extend(self.ctx.store.position_at(self.log, *wal)?);
         }
-        Ok(HistoryResponse { is_dr: self.site.is_dr(), range, positions })
+        Ok(HistoryResponse { is_dr: coffer_types::release::MARKS_DR_HISTORY && self.site.is_dr(), range, positions })
     }
 
     async fn history_of(&self, primary: &KnownPrimary, wals: &[WalIndex]) -> Result<HistoryResponse, CallError> {
