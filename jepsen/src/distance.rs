@@ -2,7 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::thread::{scope, sleep};
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
@@ -10,20 +10,20 @@ use serde_json::{Value, json};
 use crate::core::Rng;
 use crate::nemesis::network::Network;
 use crate::world::cluster::{Cluster, LONG};
+use crate::world::protection::{self, MOUNT};
 use crate::world::replicate::{self, until};
 use crate::world::rule::Rule;
+use crate::world::switch::Pair;
 use crate::world::{Options, World};
 
-const MOUNT: &str = "distance";
 const SECRET_BYTES: usize = 10_000;
 const TAKEOVER_LIMIT: Duration = Duration::from_secs(40);
 const IDLE_TIME: Duration = Duration::from_secs(30);
-const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A primary with its secondaries, each on a line with the same rule.
 pub struct DistantSet {
-    pub(crate) world: Arc<World>,
-    pub(crate) network: Network,
+    world: Arc<World>,
+    network: Network,
     line: Rule,
 }
 
@@ -45,14 +45,7 @@ impl DistantSet {
     /// If this machine lacks a feature.
     pub fn new(folder: &Path, options: &Options, line: Rule) -> Result<Self, String> {
         let world = Arc::new(World::new(folder, options, &Rng::new(0))?);
-        let set = Self { network: Network::new(world.clone()), world, line };
-        set.network.install(set.lines().flat_map(|(from, to)| set.world.line(from, to, &set.line)).collect());
-        Ok(set)
-    }
-
-    fn lines(&self) -> impl Iterator<Item = (usize, usize)> {
-        let sites = 0..self.world.clusters.len();
-        sites.clone().flat_map(move |from| sites.clone().map(move |to| (from, to))).filter(|(from, to)| from != to)
+        Ok(Self { network: Network::with_line(world.clone(), &line), world, line })
     }
 
     fn primary(&self) -> &Cluster {
@@ -63,30 +56,16 @@ impl DistantSet {
         &self.world.clusters[1..]
     }
 
-    fn line_bytes(&self, from: usize, to: usize) -> u64 {
-        let (from, to) = (self.world.site_links(from), self.world.site_links(to));
+    fn delivered_bytes(&self, lines: &[(Pair, Rule)]) -> u64 {
         let counts = self.world.switch.counts();
-        counts.iter().filter(|(pair, _)| from.contains(&pair.0) && to.contains(&pair.1)).map(|(_, count)| count.delivered_bytes).sum()
+        lines.iter().filter_map(|(pair, _)| counts.get(pair)).map(|count| count.delivered_bytes).sum()
     }
 
     /// Starts the set with the three settings of the README.
-    pub(crate) fn start_strict(&self) -> Result<(), String> {
+    fn start_strict(&self) -> Result<(), String> {
         self.world.bring_up()?;
-        self.primary().must(&format!("sys/mounts/{MOUNT}"), &json!({ "type": "kv" }))?;
-        let settings = json!({ "durability": "sync-strict", "auto_failover": true, "portable": true });
-        let response = self.primary().must("sys/replication/config", &settings)?;
-        response["warnings"].as_array().into_iter().flatten().for_each(|warning| println!("  warning: {warning}"));
-        self.wait_until_ready()
-    }
-
-    pub(crate) fn wait_until_ready(&self) -> Result<(), String> {
-        let mut statuses = Vec::new();
-        let waited = until("all sites are ready", LONG, || {
-            statuses = Vec::from_iter(self.world.clusters.iter().map(Cluster::replication));
-            let streaming = statuses.iter().filter(|status| status["state"] == "stream-wals").count();
-            streaming == self.secondaries().len() && statuses.iter().all(|status| status["auto_failover"]["ready"] == true)
-        });
-        waited.map_err(|error| format!("{error}: {}", Value::from(statuses)))
+        protection::mount(&self.world)?;
+        protection::enable(&self.world)
     }
 
     /// Writes `count` secrets that don't compress. Returns their size.
@@ -111,40 +90,23 @@ impl DistantSet {
             self.network.install(self.world.silence(node));
             node.kill();
             site.await_active()?;
-            self.wait_until_ready()?;
+            protection::wait_until_ready(&self.world)?;
         }
         sleep(Duration::from_secs(5));
-        self.wait_until_ready()?;
+        protection::wait_until_ready(&self.world)?;
         self.primary().must(&format!("{MOUNT}/last"), &json!({ "value": "acknowledged" }))?;
 
         self.network.install(self.primary().nodes.iter().flat_map(|node| self.world.silence(node)).collect());
         let lost_at = Instant::now();
         self.primary().nodes.iter().for_each(|node| node.kill());
-        let (site, resumed_at) = self.first_write(lost_at + TAKEOVER_LIMIT)?;
+        let site = protection::await_write(&self.world, self.primary(), TAKEOVER_LIMIT);
+        let site = site.ok_or_else(|| format!("no site has taken over after {TAKEOVER_LIMIT:?}"))?;
+        let pause = lost_at.elapsed();
         let last = site.await_active()?.get(&format!("{MOUNT}/last"), &site.token());
         if last.is_none_or(|reply| reply.body["data"]["value"] != "acknowledged") {
             return Err("the last acknowledged write is lost".to_owned());
         }
-        Ok(resumed_at - lost_at)
-    }
-
-    /// Each secondary has one client that retries its write.
-    fn first_write(&self, deadline: Instant) -> Result<(&Cluster, Instant), String> {
-        let write = |site: &Cluster| {
-            let node = site.active()?;
-            while Instant::now() < deadline {
-                if node.must(&format!("{MOUNT}/{}", site.name), &site.token(), json!({ "value": "next" })).is_ok() {
-                    return Some(Instant::now());
-                }
-                sleep(PROBE_INTERVAL);
-            }
-            None
-        };
-        let times = scope(|scope| {
-            let clients = Vec::from_iter(self.secondaries().iter().map(|site| (site, scope.spawn(move || write(site)))));
-            Vec::from_iter(clients.into_iter().filter_map(|(site, client)| Some((site, client.join().ok()??))))
-        });
-        times.into_iter().min_by_key(|(_, at)| *at).ok_or_else(|| format!("no site has taken over after {TAKEOVER_LIMIT:?}"))
+        Ok(pause)
     }
 
     /// Returns the bytes per second of all IP packets between the sites of an idle set.
@@ -154,7 +116,8 @@ impl DistantSet {
     pub fn idle_traffic(&self) -> Result<u64, String> {
         self.start_strict()?;
         sleep(Duration::from_secs(5));
-        let total = || self.lines().map(|(from, to)| self.line_bytes(from, to)).sum::<u64>();
+        let lines = self.world.lines(&self.line, |_, _| true);
+        let total = || self.delivered_bytes(&lines);
         let before = total();
         sleep(IDLE_TIME);
         Ok((total() - before) / IDLE_TIME.as_secs())
@@ -167,7 +130,7 @@ impl DistantSet {
     pub fn copy(&self, secrets: usize) -> Result<Transfer, String> {
         self.world.clusters.iter().try_for_each(Cluster::bring_up)?;
         replicate::enable(self.primary())?;
-        self.primary().must(&format!("sys/mounts/{MOUNT}"), &json!({ "type": "kv" }))?;
+        protection::mount(&self.world)?;
         let payload_bytes = self.write_secrets(secrets)?;
         let token = replicate::activation(self.primary(), "secondary")?;
         self.secondaries()[0].must("sys/replication/performance/secondary/enable", &json!({ "token": token }))?;
@@ -180,7 +143,7 @@ impl DistantSet {
     /// If it does not catch up.
     pub fn catch_up(&self, secrets: usize) -> Result<Transfer, String> {
         self.world.bring_up()?;
-        self.primary().must(&format!("sys/mounts/{MOUNT}"), &json!({ "type": "kv" }))?;
+        protection::mount(&self.world)?;
         let secondary = &self.secondaries()[0];
         secondary.nodes.iter().for_each(|node| node.kill());
         let payload_bytes = self.write_secrets(secrets)?;
@@ -189,12 +152,13 @@ impl DistantSet {
     }
 
     fn measure_transfer(&self, payload_bytes: u64) -> Result<Transfer, String> {
-        let (began, before) = (Instant::now(), self.line_bytes(0, 1));
+        let line = self.world.line(0, 1, &self.line);
+        let (began, before) = (Instant::now(), self.delivered_bytes(&line));
         let end = self.primary().replication()["last_performance_wal"].as_u64().ok_or("the primary reports no position")?;
         let has_all = |status: Value| status["state"] == "stream-wals" && status["last_remote_wal"].as_u64() >= Some(end);
         let limit = LONG + Duration::from_secs(payload_bytes.checked_div(self.line.rate).unwrap_or(0) * 3);
         until("the secondary has all secrets", limit, || has_all(self.secondaries()[0].replication()))?;
-        Ok(Transfer { payload_bytes, line_bytes: self.line_bytes(0, 1) - before, time: began.elapsed() })
+        Ok(Transfer { payload_bytes, line_bytes: self.delivered_bytes(&line) - before, time: began.elapsed() })
     }
 
     /// Writes `secrets` faster than the lines carry them, with automatic failover on. Returns the time until all sites have them.
@@ -203,9 +167,9 @@ impl DistantSet {
     /// If that causes a failover.
     pub fn saturate(&self, secrets: usize) -> Result<Duration, String> {
         self.world.bring_up()?;
-        self.primary().must(&format!("sys/mounts/{MOUNT}"), &json!({ "type": "kv" }))?;
+        protection::mount(&self.world)?;
         self.primary().must("sys/replication/config", &json!({ "auto_failover": true }))?;
-        self.wait_until_ready()?;
+        protection::wait_until_ready(&self.world)?;
         let transfer = self.measure_transfer(self.write_secrets(secrets)?)?;
         match self.world.clusters.iter().map(Cluster::replication).find(|status| status["auto_failover"]["failovers"] != 0) {
             Some(status) => Err(format!("a saturated line has caused a failover: {status}")),

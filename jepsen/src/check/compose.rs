@@ -4,8 +4,8 @@ use super::verdict::Verdict;
 use super::versioned::Versioned;
 use super::wgl::{self, Lifecycle, Limits, Mutex, Objects, Register, Set};
 use super::{
-    append, audit, canary, converge, coverage, crossing, fence, lease, ledger, monotonic, policy, prefix, register, setfull, token_tree,
-    unwrap, uses,
+    append, applications, audit, canary, converge, coverage, crossing, failover, fence, lease, ledger, monotonic, policy, prefix, register,
+    setfull, token_tree, unwrap, uses,
 };
 use crate::core::{History, InvalidOperation, Value};
 
@@ -111,6 +111,16 @@ pub const NAMED: &[NamedChecker] = &[
         name: "ledger",
         about: "acknowledged writes are stored in all clusters or reported as diverged",
         check: |history, _| ledger::check(history),
+    },
+    NamedChecker {
+        name: "applications",
+        about: "secrets, tokens, secret IDs and leases that applications share between sites",
+        check: |history, _| applications::check(history),
+    },
+    NamedChecker {
+        name: "failover",
+        about: "writes resume in time if a site reported ready",
+        check: |history, _| Ok(failover::check(history)),
     },
     NamedChecker { name: "converge", about: "equal roots and answers on all nodes", check: |history, _| converge::check(history) },
     NamedChecker { name: "audit", about: "successful requests are in an audit device", check: |history, _| audit::check(history) },

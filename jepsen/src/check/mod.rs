@@ -14,6 +14,7 @@ pub mod register;
 pub mod wgl;
 
 pub mod append;
+pub mod applications;
 pub mod setfull;
 
 pub mod audit;
@@ -28,6 +29,7 @@ pub mod uses;
 pub mod canary;
 pub mod converge;
 pub mod crossing;
+pub mod failover;
 pub mod fence;
 pub mod ledger;
 pub mod prefix;

@@ -68,7 +68,7 @@ impl Damage {
             topology: "1".parse()?,
             disk_mib: None,
             has_bad_disks: false,
-            has_stoppable_clocks: false,
+            has_preload: false,
             has_balancers: false,
             // Causes snapshots, and a log that is truncated behind them.
             storage: "  snapshot_threshold = 100\n  trailing_logs = 50\n".to_owned(),

@@ -20,7 +20,7 @@ Examples:
                                                       without versions: for Knossos' `register`, where a CAS that
                                                       happened is a write and one that was refused is left out
   jepsen edn runs/7 --workload append --out a.edn     for Elle
-  jepsen edn h.edn --jsonl --out h.jsonl              for Porcupine")]
+  jepsen edn h.edn --jsonl --out h.jsonl              as JSON")]
 pub struct Edn {
     #[command(flatten)]
     subject: Subject,
@@ -30,7 +30,7 @@ pub struct Edn {
     /// Omits versions. The result has less information than the history.
     #[arg(long, requires = "per_key")]
     plain: bool,
-    /// Writes JSON, one object per line, instead of EDN: for Porcupine (see peers/porcupine).
+    /// Writes JSON, one object per line, instead of EDN.
     #[arg(long)]
     jsonl: bool,
     /// The file, or with --per-key the folder. Default: standard output, or `keys` beside the history.

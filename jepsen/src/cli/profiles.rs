@@ -29,6 +29,9 @@ const SNAPSHOTS: &str = "snapshot_threshold = 100\n  trailing_logs = 10";
 /// Few records are kept, so that a partition between clusters leads to a comparison of Merkle trees.
 const SHORT_MEMORY: &str = "replication {\n  logshipper_buffer_size = \"64kb\"\n}";
 
+/// The README's three sites, with two faults at a time.
+const SITES: &[&str] = &["--protect", "--round-trip", "150", "--proxy", "--hands", "2"];
+
 /// All profiles.
 pub const PROFILES: &[Profile] = &[
     profile("basic", "3", "register,set,append", "partition,kill,pause", &[]),
@@ -50,6 +53,7 @@ pub const PROFILES: &[Profile] = &[
     profile("power", "3", "register,set,append", "power,partition", &["--storage", SNAPSHOTS]),
     profile("saturated", "3", "register,set,append", "kill,pause,partition", &["--storage", SNAPSHOTS, "--burn", "4"]),
     profile("bad-disk", "3", "register,set", "bad-disk", &[]),
+    profile("sites", "P3+S3+S3", "applications", "slow-disk,thin-line,one-way,large-packets,stall,clock-jump,lose-primary", SITES),
     profile("disk", "3", "register,set", "disk,partition", &[]),
 ];
 

@@ -9,28 +9,53 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::check::{Valid, Verdict};
+use crate::nemesis::plan::PARTIAL;
 use crate::report;
-use crate::work::run::{RunConfig, Watch, run};
+use crate::work::run::{RunConfig, Setting, Watch, run};
 use crate::world::topo::Topology;
 use crate::world::{netns, stop};
 
+/// Longer than a proxy waits for a failover.
+pub const PROXY_DEADLINE: Duration = Duration::from_secs(60);
+
 /// Runs clusters under faults, and checks everything that clients see.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Exit codes: 0 valid, 1 invalid, 2 unknown, 3 no run. The folder of the run has report.html.
+
+Examples:
+  jepsen run --topo 3 --workload register,set --nemesis partition,kill
+  jepsen run --topo P3+S3+S3 --protect --round-trip 150 --proxy
+  jepsen run --topo P1+S1+S1 --protect --round-trip 150 --proxy --nemesis slow-disk,one-way,lose-primary --hands 2")]
 pub struct Run {
     /// Number of nodes (1, 3 or 5), or clusters with their roles: a primary, secondaries and DR secondaries (P3+S3, P1+S1+D1).
     #[arg(long, default_value = "3")]
     topo: String,
-    /// Workloads, separated by commas.
-    #[arg(long, value_delimiter = ',', default_value = "register,set")]
+    /// Gives the set the settings of `coffer site protect`: sync-strict, automatic failover, portable tokens and a history.
+    #[arg(long)]
+    protect: bool,
+    /// Round trip between two sites, in milliseconds.
+    #[arg(long, value_name = "MS", default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=1000))]
+    round_trip: u64,
+    /// Sends all requests through `coffer proxy`. Each site has one that prefers it.
+    #[arg(long, requires = "protect")]
+    proxy: bool,
+    /// Workloads, separated by commas. With --protect, the default is `applications`.
+    #[arg(long, value_delimiter = ',', default_value = "register,set", default_value_if("protect", "true", "applications"))]
     workload: Vec<String>,
-    /// Faults, separated by commas, or `none`.
-    #[arg(long, value_delimiter = ',', default_value = "partition,kill,pause")]
+    /// Faults, separated by commas, or `none`. Each occurs at least once. With --protect, the default is `partial,lose-primary`.
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "partition,kill,pause",
+        default_value_if("protect", "true", "partial,lose-primary")
+    )]
     nemesis: Vec<String>,
     /// Number of faults that may overlap.
     #[arg(long, default_value_t = 1)]
     hands: usize,
     /// Time for all faults, in seconds.
-    #[arg(long, default_value_t = 60)]
+    #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(..=604_800))]
     time: u64,
     /// Seed of all random decisions. Default: random, and printed.
     #[arg(long)]
@@ -41,9 +66,9 @@ pub struct Run {
     /// Operations per second, of all processes together.
     #[arg(long, default_value_t = 300.0)]
     rate: f64,
-    /// Timeout of a request, in milliseconds.
-    #[arg(long, default_value_t = 5000)]
-    deadline: u64,
+    /// Timeout of a request, in milliseconds. Default: 5000, and 60000 with --proxy.
+    #[arg(long)]
+    deadline: Option<u64>,
     /// Lines for each node's `storage "raft"`, such as `snapshot_threshold = 100`.
     #[arg(long, default_value = "")]
     storage: String,
@@ -109,20 +134,31 @@ impl Run {
             program: self.program.find()?,
             folder: self.out.unwrap_or_else(|| PathBuf::from("jepsen-runs").join(format!("{topology}-{seed}"))),
             topology,
+            setting: Setting { is_protected: self.protect, round_trip: Duration::from_millis(self.round_trip), has_proxies: self.proxy },
+            trial: None,
             workloads: self.workload,
-            nemesis: self.nemesis.into_iter().filter(|kind| kind != "none").collect(),
+            nemesis: self.nemesis.iter().flat_map(|name| kinds(name)).map(str::to_owned).collect(),
             plan: None,
             hands: self.hands.max(1),
             seconds: self.time,
             seed,
             rate: self.rate,
-            deadline: Duration::from_millis(self.deadline),
+            deadline: self.deadline.map_or(if self.proxy { PROXY_DEADLINE } else { Duration::from_secs(5) }, Duration::from_millis),
             storage: if self.storage.is_empty() { String::new() } else { format!("  {}\n", self.storage) },
             stanzas: if self.stanzas.is_empty() { String::new() } else { format!("{}\n", self.stanzas) },
             env: handed_on().chain(env).collect::<Result<_, _>>()?,
             burn: self.burn,
             is_captured: self.pcap,
         })
+    }
+}
+
+/// Returns the faults that a name on the command line stands for.
+fn kinds(name: &str) -> Vec<&str> {
+    match name {
+        "none" => Vec::new(),
+        "partial" => PARTIAL.to_vec(),
+        kind => vec![kind],
     }
 }
 
@@ -155,7 +191,7 @@ pub fn execute(config: &RunConfig) -> Result<Verdict, String> {
         "seed {}: {} under {} with {} in {}",
         config.seed,
         config.topology,
-        words(&config.nemesis),
+        if config.trial.is_some() { "the steps of the trial".to_owned() } else { words(&config.nemesis) },
         words(&config.workloads),
         config.folder.display()
     );

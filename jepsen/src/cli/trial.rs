@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::run::{Program, conclude};
-use crate::trial::{STEADY_DURATION_MIN, Trial, TrialConfig};
-use crate::world::process;
+use super::run::{PROXY_DEADLINE, Program, conclude, execute};
+use crate::trial::{STANZAS, STEADY_DURATION_MIN, STORAGE, Trial};
+use crate::work::run::{RunConfig, Setting};
+
+const STEPS_PER_SECOND: f64 = 5.0;
 
 /// Upgrades three distant sites under load, and breaks them for an hour.
 ///
@@ -33,7 +35,7 @@ pub struct TrialArgs {
     /// Seed of the faults.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Folder for the history, the samples, and the logs and data of the nodes.
+    /// Folder for the report, the history, the samples, and the logs and data of the nodes.
     #[arg(long, default_value = "jepsen-runs/trial")]
     out: PathBuf,
     #[command(flatten)]
@@ -43,33 +45,33 @@ pub struct TrialArgs {
 impl TrialArgs {
     /// Runs the trial.
     pub fn run(self) -> ExitCode {
-        let trial = match self.create() {
-            Ok(trial) => trial,
+        match self.config().and_then(|config| execute(&config)) {
+            Ok(verdict) => conclude(&verdict),
             Err(reason) => {
                 eprintln!("{reason}");
-                return ExitCode::from(super::BAD_INPUT);
+                ExitCode::from(super::BAD_INPUT)
             }
-        };
-        let verdict = trial.run();
-        process::end_all(&self.out.join("processes"));
-        conclude(&verdict)
+        }
     }
 
-    fn create(&self) -> Result<Trial, String> {
+    fn config(self) -> Result<RunConfig, String> {
         if !self.from.is_file() {
             return Err(format!("{}: no such program", self.from.display()));
         }
-        let config = TrialConfig {
-            earlier_program: self.from.clone(),
-            program: self.program.find()?,
-            round_trip: Duration::from_millis(self.round_trip),
-            duration: Duration::from_secs(self.minutes * 60),
-            applications: self.applications.into(),
-            seed: self.seed,
-        };
-        if config.duration < STEADY_DURATION_MIN {
+        let seconds = self.minutes * 60;
+        if seconds < STEADY_DURATION_MIN.as_secs() {
             eprintln!("  this trial is too short to judge whether memory, disk, files and tasks level off");
         }
-        Trial::new(&super::enter_folder(&self.out)?, config)
+        Ok(RunConfig {
+            setting: Setting { is_protected: true, round_trip: Duration::from_millis(self.round_trip), has_proxies: true },
+            trial: Some(Trial { earlier_program: self.from, applications: self.applications.into() }),
+            workloads: vec!["applications".to_owned()],
+            seconds,
+            rate: f64::from(self.applications) * STEPS_PER_SECOND,
+            deadline: PROXY_DEADLINE,
+            storage: STORAGE.to_owned(),
+            stanzas: STANZAS.to_owned(),
+            ..RunConfig::new(self.program.find()?, "P3+S3+S3".parse()?, self.seed, self.out)
+        })
     }
 }

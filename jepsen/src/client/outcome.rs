@@ -38,9 +38,10 @@ impl Outcome {
     }
 }
 
-/// Rejections that apply to all operations: malformed, forbidden, not found, or precondition failed.
+/// Rejections that apply to all operations: malformed, forbidden, not found, precondition failed, too many requests, and the writes that a
+/// primary refuses without a lease or a secondary in sync.
 pub fn usual_refusal(reply: &Reply) -> bool {
-    matches!(reply.status, 400 | 403 | 404 | 405 | 412)
+    matches!(reply.status, 400 | 403 | 404 | 405 | 412 | 429) || reply.status == 503 && explain(reply).contains("the write was refused")
 }
 
 /// Formats the status and the first error message.
@@ -72,7 +73,7 @@ mod tests {
     fn a_mutation_is_open_unless_the_answer_says_more() {
         assert_eq!(
             [200, 204, 400, 403, 404, 412, 429, 500, 503].map(|status| kind(status, true)),
-            ["ok", "ok", "fail", "fail", "fail", "fail", "info", "info", "info"]
+            ["ok", "ok", "fail", "fail", "fail", "fail", "fail", "info", "info"]
         );
         assert_eq!([200, 404, 500, 503].map(|status| kind(status, false)), ["ok", "fail", "fail", "fail"]);
     }

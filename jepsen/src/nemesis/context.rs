@@ -3,9 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::core::{Kind, Op, Process, Recorder, Value};
+use crate::core::{Kind, Op, Process, Recorder, Rng, Value};
 use crate::world::World;
 use crate::world::cluster::{Cluster, LONG};
+use crate::world::node::Node;
+use crate::world::preload::Preload;
+use crate::world::protection;
 use crate::world::replicate::until;
 
 use super::network::Network;
@@ -13,6 +16,11 @@ use super::network::Network;
 /// A secondary waits 2 s until it has received a forwarded write that its primary has committed (`best_effort_wal_wait_duration`). After
 /// that it acknowledges the write anyway, with its position.
 const ACKNOWLEDGED_WITHIN: Duration = Duration::from_secs(4);
+
+/// In a plan, the site that is the primary when the fault begins.
+pub const PRIMARY: &str = "primary";
+/// In a plan, any other site.
+pub const SECONDARY: &str = "secondary";
 
 /// Context of all faults.
 #[derive(Clone)]
@@ -51,6 +59,22 @@ impl Installed {
     }
 }
 
+/// Changes the preloaded library of `nodes`, until the fault ends with `undo`.
+///
+/// # Errors
+/// If the run has no such library.
+pub fn change_preload(nodes: &[&Node], change: impl Fn(&Preload), undo: fn(&Preload)) -> Result<Installed, String> {
+    for node in nodes {
+        change(node.preload().as_ref().ok_or("the nodes of this run have no preloaded library")?);
+    }
+    let names = Vec::from_iter(nodes.iter().map(|node| node.name.clone()));
+    let what = Value::list(names.iter().map(String::as_str));
+    Ok(Installed::new(what.clone(), move |context| {
+        names.iter().filter_map(|name| context.world.node(name)).for_each(|node| node.preload().iter().for_each(undo));
+        Ok(what)
+    }))
+}
+
 impl Context {
     /// Records a fact for the checker of a workload.
     ///
@@ -84,6 +108,19 @@ impl Context {
         let op = Op::new(Kind::Info, Process::Nemesis, "destroyed", Value::map([("after", position)]));
         self.recorder.record(op.with("workload", "ledger").with("since", since)).expect("the disk takes the history");
         Ok(())
+    }
+
+    /// Returns the name of the cluster that a plan means now: [`PRIMARY`] and [`SECONDARY`] are roles.
+    ///
+    /// # Errors
+    /// If no cluster has that role.
+    pub fn resolve(&self, cluster: &str, dice: u64) -> Result<String, String> {
+        if ![PRIMARY, SECONDARY].contains(&cluster) {
+            return Ok(cluster.to_owned());
+        }
+        let primary = protection::await_primary(&self.world)?;
+        let sites = Vec::from_iter(self.world.serving().iter().filter(|site| (site.name == primary.name) == (cluster == PRIMARY)));
+        Rng::new(dice).pick(&sites).map(|site| site.name.clone()).ok_or_else(|| format!("there is no {cluster}"))
     }
 
     /// Finds a cluster by name.

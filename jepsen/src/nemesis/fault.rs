@@ -8,6 +8,7 @@ use crate::world::node::Node;
 use super::context::{Context, Installed};
 use super::packet::LinkImpairment;
 use super::partition::Shape;
+use super::site::{self, SiteFault};
 use super::storage::DiskFault;
 use super::target::Target;
 use super::{clock, disk, dr, failpoint, member, packet, partition, power, recover, replace, reseed, rewind, role, storage};
@@ -54,6 +55,16 @@ pub enum Fault {
     Power(Target),
     /// Disks fail, or are slow.
     BadDisk(Target, DiskFault),
+    /// Machines drop all packets, and their processes are killed.
+    PowerOff(Target),
+    /// Machines drop all packets, and their processes are paused.
+    Hang(Target),
+    /// A site is half broken, or cut off.
+    Site(SiteFault),
+    /// An operator makes the site the primary.
+    Switchover,
+    /// The primary's site loses power while a site reports `ready`.
+    LosePrimary,
     /// A process is killed at the n-th hit of a failpoint.
     Failpoint(String, Target, u32),
 }
@@ -81,6 +92,10 @@ impl Fault {
             Self::Disk(_) => "disk",
             Self::Power(_) => "power",
             Self::BadDisk(..) => "bad-disk",
+            Self::PowerOff(_) | Self::Hang(_) => "power-off",
+            Self::Site(fault) => fault.name(),
+            Self::Switchover => "switchover",
+            Self::LosePrimary => "lose-primary",
             Self::Failpoint(..) => "failpoint",
         }
     }
@@ -89,6 +104,11 @@ impl Fault {
     pub fn is_across(&self) -> bool {
         use Fault::{Dr, Forced, Recover, Replace, Reseed, Revoke, Rewind, Role};
         matches!(self, Role | Forced | Dr | Rewind | Recover | Replace | Revoke | Reseed)
+    }
+
+    /// Reports whether the nodes need the preloaded library.
+    pub fn needs_preload(&self) -> bool {
+        matches!(self, Self::Freeze(_) | Self::Clock(..) | Self::Site(SiteFault::SlowDisk))
     }
 
     /// Name with arguments. Coverage is measured by mode.
@@ -100,6 +120,9 @@ impl Fault {
             serde_json::Value::String(word) => word,
             other => other.to_string(),
         };
+        if let Self::Site(fault) = self {
+            return fault.name().to_owned();
+        }
         if let Self::Failpoint(name, target, hit) = self {
             return format!("failpoint-{name}-{target:?}-{hit}").to_lowercase();
         }
@@ -136,6 +159,11 @@ impl Fault {
             Self::Disk(target) => disk::fill(context, cluster, *target, dice),
             Self::Power(target) => storage::cut_power(context, cluster, *target, dice),
             Self::BadDisk(target, disk_fault) => storage::install_disk_fault(context, cluster, *target, *disk_fault, dice),
+            Self::PowerOff(target) => site::silence(context, cluster, *target, dice, Node::kill),
+            Self::Hang(target) => site::silence(context, cluster, *target, dice, Node::pause),
+            Self::Site(fault) => fault.install(context, cluster, dice),
+            Self::Switchover => site::switch_over(context, cluster),
+            Self::LosePrimary => site::silence(context, cluster, Target::All, dice, Node::kill),
             Self::Failpoint(name, target, hit) => failpoint::arm(context, cluster, name, *target, *hit, dice),
         }
     }

@@ -8,6 +8,7 @@ pub mod clock;
 pub mod context;
 pub mod disk;
 pub mod dr;
+pub mod failover;
 pub mod failpoint;
 pub mod fault;
 pub mod fault_runner;
@@ -22,6 +23,7 @@ pub mod replace;
 pub mod reseed;
 pub mod rewind;
 pub mod role;
+pub mod site;
 pub mod storage;
 pub mod target;
 

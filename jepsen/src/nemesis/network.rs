@@ -10,13 +10,22 @@ use crate::world::switch::Pair;
 /// Network rules, by fault.
 pub struct Network {
     world: Arc<World>,
+    /// The rules without any fault.
+    lines: Vec<(Pair, Rule)>,
     layers: Mutex<BTreeMap<u64, Vec<(Pair, Rule)>>>,
 }
 
 impl Network {
     /// Creates the rules. All connections are open.
     pub fn new(world: Arc<World>) -> Self {
-        Self { world, layers: Mutex::default() }
+        Self { world, lines: Vec::new(), layers: Mutex::default() }
+    }
+
+    /// Creates the rules, with `line` between all clusters.
+    pub fn with_line(world: Arc<World>, line: &Rule) -> Self {
+        let network = Self { lines: world.lines(line, |_, _| true), ..Self::new(world) };
+        network.clear();
+        network
     }
 
     /// Adds the rules of a fault. Returns the number for [`Self::remove`].
@@ -35,16 +44,16 @@ impl Network {
         self.apply(&layers);
     }
 
-    /// Removes all rules.
+    /// Removes the rules of all faults.
     pub fn clear(&self) {
         let mut layers = self.layers.lock().unwrap_or_else(PoisonError::into_inner);
         layers.clear();
-        self.world.switch.clear();
+        self.apply(&layers);
     }
 
     fn apply(&self, layers: &BTreeMap<u64, Vec<(Pair, Rule)>>) {
         let mut merged: BTreeMap<Pair, Rule> = BTreeMap::new();
-        for (pair, rule) in layers.values().flatten() {
+        for (pair, rule) in self.lines.iter().chain(layers.values().flatten()) {
             let slot = merged.entry(*pair).or_default();
             *slot = worst(slot, rule);
         }
@@ -58,6 +67,7 @@ fn worst(one: &Rule, other: &Rule) -> Rule {
     Rule {
         drop: one.drop || other.drop,
         blocked_port: other.blocked_port.or(one.blocked_port),
+        packet_bytes_max: one.packet_bytes_max.into_iter().chain(other.packet_bytes_max).min(),
         delay_us: one.delay_us.max(other.delay_us),
         jitter_us: one.jitter_us.max(other.jitter_us),
         loss: one.loss.max(other.loss),

@@ -5,9 +5,11 @@ use serde::{Deserialize, Serialize};
 use crate::core::Rng;
 use crate::world::topo::{Part, Topology};
 
+use super::context::{PRIMARY, SECONDARY};
 use super::fault::Fault;
 use super::packet::{IMPAIRMENTS, LinkImpairment};
 use super::partition::{BETWEEN, INSIDE};
+use super::site::SiteFault;
 use super::storage::{DISK_FAULTS, DiskFault};
 use super::target::Target;
 
@@ -18,7 +20,7 @@ pub struct ScheduledFault {
     pub at_ms: u64,
     /// Duration in milliseconds.
     pub for_ms: u64,
-    /// Name of the cluster.
+    /// Name of the cluster, or its role.
     pub cluster: String,
     /// The fault.
     pub fault: Fault,
@@ -71,7 +73,20 @@ pub const KINDS: &[&str] = &[
     "power",
     "bad-disk",
     "gray",
+    "power-off",
+    "slow-disk",
+    "thin-line",
+    "one-way",
+    "large-packets",
+    "stall",
+    "clock-jump",
+    "isolate",
+    "switchover",
+    "lose-primary",
 ];
+
+/// The faults that the name `partial` stands for.
+pub const PARTIAL: [&str; 6] = ["slow-disk", "thin-line", "one-way", "large-packets", "stall", "clock-jump"];
 
 /// Reports whether a fault may discard acknowledged writes, because it promotes or restores a cluster that lacks them.
 pub fn discards_writes(kind: &str) -> bool {
@@ -80,6 +95,11 @@ pub fn discards_writes(kind: &str) -> bool {
 
 /// Duration of a gray failure in milliseconds: long enough to observe its consequences.
 const GRAY_MS: (u64, u64) = (25_000, 35_000);
+
+/// Duration of a fault of a site in milliseconds: longer than the reports of the sites need.
+const SITE_FAULT_MS: (u64, u64) = (15_000, 25_000);
+/// Time in milliseconds that a plan leaves for the reports before the primary's loss, and for the takeover.
+const TAKEOVER_MS: u64 = 20_000;
 
 /// A type of fault in a plan.
 struct Kind {
@@ -96,7 +116,11 @@ pub fn modes(kind: &str, topology: &Topology) -> Result<Vec<Fault>, String> {
     use Target::{Active, All, Majority, Minority, One, Standby};
     let inside = topology.clusters.iter().any(|(_, _, size)| *size > 1);
     let between = topology.has(Part::Secondary);
+    if let Some(fault) = SiteFault::ALL.into_iter().find(|fault| fault.name() == kind) {
+        return if between { Ok(vec![Fault::Site(fault)]) } else { Err(format!("`{kind}` needs a primary and a secondary")) };
+    }
     Ok(match kind {
+        "partition" if !inside && !between => return Err("`partition` needs several nodes: --topo 3".to_owned()),
         "partition" => {
             let inside = INSIDE.iter().filter(|_| inside);
             let between = BETWEEN.iter().filter(|_| between);
@@ -109,6 +133,10 @@ pub fn modes(kind: &str, topology: &Topology) -> Result<Vec<Fault>, String> {
             IMPAIRMENTS.iter().flat_map(|impairment| [Fault::Packet(Active, *impairment), Fault::Packet(All, *impairment)]).collect()
         }
         "clock" => [(Active, 3600), (Standby, -3600), (Active, -60), (All, 600)].map(|(target, by)| Fault::Clock(target, by)).to_vec(),
+        "clock-jump" => vec![Fault::Clock(All, 7200)],
+        "power-off" => vec![Fault::PowerOff(All), Fault::PowerOff(Active), Fault::Hang(All), Fault::PowerOff(One)],
+        "switchover" if between => vec![Fault::Switchover],
+        "lose-primary" if between => vec![Fault::LosePrimary],
         "step-down" => vec![Fault::StepDown],
         "member" => [Standby, Active].map(Fault::Member).to_vec(),
         "role" if between => vec![Fault::Role],
@@ -120,7 +148,7 @@ pub fn modes(kind: &str, topology: &Topology) -> Result<Vec<Fault>, String> {
         "replace" if between => vec![Fault::Replace],
         "revoke" if between => vec![Fault::Revoke],
         "reseed" if between => vec![Fault::Reseed],
-        "role" | "forced" | "rewind" | "recover" | "replace" | "revoke" | "reseed" => {
+        "role" | "forced" | "rewind" | "recover" | "replace" | "revoke" | "reseed" | "switchover" | "lose-primary" => {
             return Err(format!("`{kind}` needs a primary and a secondary"));
         }
         "disk" => [Active, Minority, Majority].map(Fault::Disk).to_vec(),
@@ -139,36 +167,39 @@ pub fn modes(kind: &str, topology: &Topology) -> Result<Vec<Fault>, String> {
             .iter()
             .map(|disk_fault| Fault::BadDisk(if disk_fault.is_fatal() { Minority } else { Active }, *disk_fault))
             .collect(),
-        _ => return Err(format!("no nemesis `{kind}`: there are {}", KINDS.join(", "))),
+        _ => return Err(format!("no nemesis `{kind}`: there are partial, {}", KINDS.join(", "))),
     })
 }
 
 impl Plan {
-    /// Plans these faults in turn, each with its modes in turn.
+    /// Plans these faults in turn, each with its modes in turn. Each occurs at least once, even if that takes more than the time.
     ///
     /// # Errors
-    /// For an unknown name.
+    /// For an unknown name, and for a fault that the topology doesn't allow.
     pub fn new(demand: &Demand, rng: &Rng) -> Result<Self, String> {
         let mut kinds = Vec::new();
         for kind in &demand.kinds {
-            let (modes, held_ms) = (modes(kind, &demand.topology)?, (kind == "gray").then_some(GRAY_MS));
-            if !modes.is_empty() {
-                kinds.push(Kind { modes, held_ms });
-            }
+            let held_ms = (kind == "gray").then_some(GRAY_MS).or(PARTIAL.contains(&&**kind).then_some(SITE_FAULT_MS));
+            kinds.push(Kind { modes: modes(kind, &demand.topology)?, held_ms });
         }
-        let hands = demand.hands.min(kinds.len());
-        let mut plan = Self { hands: vec![Vec::new(); hands] };
-        for (hand, acts) in plan.hands.iter_mut().enumerate() {
-            // Each sequence has different types, so that a fault never overlaps with one of the same type.
-            let mine: Vec<&Kind> = kinds.iter().skip(hand).step_by(hands).collect();
-            *acts = schedule(&mine, demand, &mut rng.fork(&format!("hand {hand}")));
-        }
-        Ok(plan)
+        let (losses, others): (Vec<&Kind>, Vec<&Kind>) = kinds.iter().partition(|kind| kind.modes == [Fault::LosePrimary]);
+        let count = demand.hands.min(others.len());
+        // Each sequence has different types, so that a fault never overlaps with one of the same type.
+        let mut hands = Vec::from_iter((0..count).map(|hand| Vec::from_iter(others.iter().copied().skip(hand).step_by(count))));
+        // The primary is lost in the middle of the other faults.
+        hands.extend(losses.first().map(|loss| vec![*loss]));
+        let hands = hands.iter().enumerate().map(|(hand, kinds)| schedule(kinds, demand, &mut rng.fork(&format!("hand {hand}"))));
+        Ok(Self { hands: hands.collect() })
+    }
+
+    /// All faults in the plan.
+    pub fn faults(&self) -> impl Iterator<Item = &Fault> {
+        self.hands.iter().flatten().map(|act| &act.fault)
     }
 
     /// Names of all modes in the plan.
     pub fn modes(&self) -> Vec<String> {
-        let mut modes: Vec<String> = self.hands.iter().flatten().map(|act| act.fault.mode()).collect();
+        let mut modes: Vec<String> = self.faults().map(Fault::mode).collect();
         modes.sort();
         modes.dedup();
         modes
@@ -191,22 +222,32 @@ fn schedule(kinds: &[&Kind], demand: &Demand, rng: &mut Rng) -> Vec<ScheduledFau
         turns[number] += 1;
         let for_ms = match (held_ms, &fault) {
             (Some((least, most)), _) => rng.between(*least, *most),
-            (None, Fault::StepDown) => 0,
+            (None, Fault::StepDown | Fault::Switchover) => 0,
             (None, fault) if fault.is_across() => rng.between(6000, 10_000),
             (None, _) => rng.between(2500, 8000),
         };
-        // All faults end within the available time.
-        if now + for_ms > demand.seconds * 1000 {
+        let takeover_ms = if fault == Fault::LosePrimary { TAKEOVER_MS } else { 0 };
+        if acts.len() >= kinds.len() && now + takeover_ms + for_ms > demand.seconds * 1000 {
             return acts;
         }
         let cluster = cluster(&fault, &demand.topology, rng);
-        acts.push(ScheduledFault { at_ms: now, for_ms, cluster, fault, dice: rng.next_u64() >> 1, is_spare: false });
-        now += for_ms + rng.between(3000, 7000);
+        acts.push(ScheduledFault { at_ms: now + takeover_ms / 4, for_ms, cluster, fault, dice: rng.next_u64() >> 1, is_spare: false });
+        now += takeover_ms + for_ms + rng.between(3000, 7000);
     }
 }
 
 /// Selects a cluster that is suitable for the fault.
 fn cluster(fault: &Fault, topology: &Topology, rng: &mut Rng) -> String {
+    let roles: &[&str] = match fault {
+        Fault::LosePrimary => &[PRIMARY],
+        Fault::Switchover => &[SECONDARY],
+        Fault::Site(SiteFault::LargePackets) => &[PRIMARY, PRIMARY, SECONDARY],
+        Fault::Site(_) => &[PRIMARY, SECONDARY, SECONDARY],
+        _ => &[],
+    };
+    if !roles.is_empty() {
+        return (*rng.choose(roles)).to_owned();
+    }
     let needs_many = matches!(fault, Fault::Member(_) | Fault::StepDown | Fault::Partition(_));
     let fit = topology
         .clusters
@@ -243,12 +284,26 @@ mod tests {
     }
 
     #[test]
-    fn a_minute_sees_every_kind_that_is_asked_for() {
+    fn the_shortest_run_has_every_kind_that_is_asked_for() {
         for seed in 0..100 {
-            let plan = Plan::new(&demand("3", &["partition", "kill", "pause"], 60, 1), &Rng::new(seed)).unwrap();
+            let plan = Plan::new(&demand("3", &["partition", "kill", "pause"], 1, 1), &Rng::new(seed)).unwrap();
             for kind in ["partition", "kill", "pause"] {
                 assert!(plan.hands[0].iter().any(|act| act.fault.kind() == kind), "seed {seed} has no {kind}");
             }
+        }
+    }
+
+    #[test]
+    fn the_primary_is_lost_during_another_fault() {
+        let plan = Plan::new(&demand("P1+S1+S1", &["lose-primary", "slow-disk"], 1, 1), &Rng::new(1)).unwrap();
+        let (slow, loss) = (&plan.hands[0][0], &plan.hands[1][0]);
+        assert!(loss.fault == Fault::LosePrimary && (slow.at_ms..slow.at_ms + slow.for_ms).contains(&loss.at_ms), "{plan:?}");
+    }
+
+    #[test]
+    fn a_fault_that_the_topology_lacks_is_refused() {
+        for kind in ["partition", "one-way", "lose-primary"] {
+            assert!(Plan::new(&demand("1", &[kind], 60, 1), &Rng::new(1)).unwrap_err().contains("needs"), "{kind}");
         }
     }
 

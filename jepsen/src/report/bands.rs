@@ -105,11 +105,12 @@ pub fn draw(bands: &[Band], time: Time, height: f64) -> String {
 pub fn name(bands: &[Band], time: Time, plot: &mut Plot) {
     let mut rows = [0.0_f64; 3];
     for band in bands {
-        let (x, width) = (time.x(band.from) + 3.0, band.mode.chars().count() as f64 * LETTER);
+        let name = band.text.split(':').next().unwrap_or_default();
+        let (x, width) = (time.x(band.from) + 3.0, name.chars().count() as f64 * LETTER);
         if let Some(row) = rows.iter().position(|taken| *taken <= x)
             && x + width < WIDTH
         {
-            plot.note("mode", x, 11.0 + 11.0 * row as f64, &band.mode);
+            plot.note("mode", x, 11.0 + 11.0 * row as f64, name);
             rows[row] = x + width + LETTER;
         }
     }

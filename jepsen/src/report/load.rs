@@ -76,6 +76,14 @@ pub struct Sample {
     pub mode: Option<String>,
     /// Replication state of a secondary.
     pub state: Option<String>,
+    /// Whether the cluster is a primary that was replaced.
+    pub is_fenced: bool,
+    /// Whether the site reports that the set would survive the loss of its primary.
+    pub is_ready: Option<bool>,
+    /// The reason why it would not.
+    pub reason: Option<String>,
+    /// The pause in seconds that the site expects after that loss.
+    pub pause: Option<f64>,
 }
 
 /// A node with its samples, ordered by time.
@@ -209,6 +217,10 @@ fn tracks(text: &str) -> Vec<Track> {
             root: word("root"),
             mode: word("mode"),
             state: word("state"),
+            is_fenced: !line["fenced"].is_null(),
+            is_ready: line["ready"].as_bool(),
+            reason: word("reason"),
+            pause: line["pause"].as_f64(),
         };
         match tracks.iter_mut().find(|track| track.node == node) {
             Some(track) => track.samples.push(sample),

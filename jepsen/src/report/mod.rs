@@ -12,6 +12,7 @@ mod nodes;
 mod page;
 mod rate;
 mod roots;
+mod sites;
 mod stale;
 mod svg;
 mod timeline;

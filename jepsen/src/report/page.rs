@@ -6,7 +6,7 @@ use serde_json::Value as Json;
 
 use super::load::{Outcome, Run};
 use super::svg::{Time, escape};
-use super::{bands, latency, nodes, rate, roots, stale, timeline, verdict};
+use super::{bands, latency, nodes, rate, roots, sites, stale, timeline, verdict};
 
 const STYLE: &str = include_str!("page.css");
 const SCRIPT: &str = include_str!("page.js");
@@ -34,8 +34,8 @@ pub fn render(run: &Run) -> String {
     let time = Time { span: run.span };
     let behind = |height: f64| bands::draw(&faults, time, height);
     let draws: [fn(&Run, &dyn Fn(f64) -> String) -> Part; 6] =
-        [latency::draw, rate::draw, nodes::draw, stale::draw, roots::draw, timeline::draw];
-    let parts: String = draws.iter().map(|draw| draw(run, &behind).html()).collect();
+        [stale::draw, latency::draw, rate::draw, nodes::draw, roots::draw, timeline::draw];
+    let parts: String = sites::draw(run, &behind).into_iter().chain(draws.map(|draw| draw(run, &behind))).map(|part| part.html()).collect();
     let tree = verdict::parse(run.verdict.as_deref().unwrap_or_default());
     let valid = tree.first().map_or("missing", |branch| branch.valid.as_str());
     let shown = match tree.is_empty() {
@@ -84,18 +84,20 @@ fn words_of(json: &Json) -> String {
 fn facts(run: &Run) -> String {
     let plan = &run.plan;
     let mut facts = format!("{} lines in {:.1} s", run.history.ops.len(), run.span);
-    if plan["seed"].is_null() {
+    if plan["seed"].is_null() || plan["trial"] == true {
         return format!("<p class=\"facts\">{}</p>\n", escape(&facts));
     }
     let _ = write!(facts, " · {} nodes · {} under {}", words(&plan["topology"]), words(&plan["workloads"]), words(&plan["nemesis"]));
     let nemesis = if plan["nemesis"].as_array().is_some_and(Vec::is_empty) { "none".to_owned() } else { words(&plan["nemesis"]) };
+    let mut setting: String = ["protect", "proxy"].iter().filter(|flag| plan[flag] == true).map(|flag| format!(" --{flag}")).collect();
+    setting.extend(plan["round_trip_ms"].as_u64().filter(|ms| *ms > 0).map(|ms| format!(" --round-trip {ms}")));
     let again = format!(
-        "jepsen run --topo {} --workload {} --nemesis {nemesis} --time {} --rate {} --hands {} --seed {}",
+        "jepsen run --topo {}{setting} --workload {} --nemesis {nemesis} --time {} --rate {} --hands {} --seed {}",
         words(&plan["topology"]),
         words(&plan["workloads"]),
         plan["seconds"],
         plan["rate"],
-        plan["acts"].as_array().map_or(1, |hands| hands.len().max(1)),
+        plan["hands"].as_u64().unwrap_or(1),
         plan["seed"]
     );
     format!("<p class=\"facts\">{}<br><code>{}</code></p>\n", escape(&facts), escape(&again))

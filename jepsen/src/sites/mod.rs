@@ -80,7 +80,7 @@ impl RealSites {
             topology: Topology { clusters },
             disk_mib: script.is_unattended().then_some(DISK_MIB),
             has_bad_disks: false,
-            has_stoppable_clocks: true,
+            has_preload: true,
             storage: String::new(),
             stanzas: STANZAS.to_owned(),
             env: Vec::new(),

@@ -1,139 +1,140 @@
-//! The trial of a release: three distant sites with the recommended settings are upgraded under load. Then applications work while
+//! The trial of a release, a profile of a run: three distant, protected sites are upgraded under load. Then applications work while
 //! machines and sites fail, and an operator undoes an accident, runs a drill and replaces a site.
+//!
+//! Each fault is within the promise of three sites, and the set heals before the next begins.
 
-mod application;
-mod evidence;
-mod faults;
 mod operator;
 mod resources;
-mod set;
 
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::{scope, sleep};
+use std::path::PathBuf;
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use crate::check::Verdict;
-use crate::core::Rng;
-use application::{Application, LEASE_TTL};
-use evidence::Evidence;
-use faults::Fault;
+use crate::core::{Rng, Value};
+use crate::nemesis::context::Context;
+use crate::nemesis::fault::Fault;
+use crate::nemesis::fault_runner::FaultRunner;
+use crate::nemesis::plan::ScheduledFault;
+use crate::nemesis::site::SiteFault;
+use crate::nemesis::target::Target::{Active, All, One};
+use crate::work::context::WorkloadContext;
+use crate::work::run::RunConfig;
+use crate::world::cluster::{Cluster, LONG};
+use crate::world::replicate::until;
+use crate::world::{World, protection};
 use resources::Samples;
-use set::TrialSet;
 
 /// A shorter trial ends before caches, logs and the history have filled, so its resources are not judged.
 pub const STEADY_DURATION_MIN: Duration = Duration::from_secs(45 * 60);
-/// The earlier release is usually a debug build, so only this many applications work during the upgrade.
-const APPLICATIONS_DURING_UPGRADE: usize = 6;
+/// With these small limits, caches and logs fill within the first half of an hour.
+pub const STANZAS: &str = "memory_limit = \"256MiB\"\nreplication { keep = \"3m\" }\n";
+/// See [`STANZAS`].
+pub const STORAGE: &str = "  snapshot_threshold = 10000\n  trailing_logs = 10000\n";
+/// The processes of this site run from the upgrade to the end, so that a leak can show.
+const LASTING_SITE: &str = "t";
 /// Time without a fault, before each sample of the resources.
 const CALM: Duration = Duration::from_secs(10);
 
-/// A step that runs once, when this percentage of the time has passed.
-const TASKS: [(u32, fn(&TrialSet) -> Result<(), String>); 3] = [(10, operator::undo), (20, operator::drill), (30, operator::replace_site)];
+/// A step of the operator that runs once, when this percentage of the time has passed.
+type Task = (u32, &'static str, fn(&Context) -> Result<(), String>);
+const TASKS: [Task; 3] = [(10, "undo", operator::undo), (20, "drill", operator::drill), (30, "replace-site", operator::replace_site)];
 
-/// Configuration of a trial.
+/// The settings of a trial, besides those of its run.
 #[derive(Clone, Debug)]
-pub struct TrialConfig {
+pub struct Trial {
     /// The program with which the set begins.
     pub earlier_program: PathBuf,
-    /// The program under test.
-    pub program: PathBuf,
-    /// Round trip between two sites.
-    pub round_trip: Duration,
-    /// Time of the faults, after the upgrade.
-    pub duration: Duration,
     /// Number of applications.
     pub applications: usize,
-    /// Seed of the faults.
-    pub seed: u64,
-}
-
-/// A trial whose processes have not started.
-pub struct Trial {
-    config: TrialConfig,
-    set: TrialSet,
-    evidence: Arc<Evidence>,
 }
 
 impl Trial {
-    /// Creates the network and the configurations. The process must have left the machine's network before.
-    ///
-    /// # Errors
-    /// If this machine lacks a feature.
-    pub fn new(folder: &Path, config: TrialConfig) -> Result<Self, String> {
-        Ok(Self { set: TrialSet::new(folder, &config)?, evidence: Arc::new(Evidence::create(folder)?), config })
-    }
+    /// The earlier release is usually a debug build, so only this many applications work during the upgrade.
+    pub const APPLICATIONS_DURING_UPGRADE: usize = 6;
 
-    /// Runs the trial. After a step that fails, the evidence so far is still judged.
-    pub fn run(&self) -> Verdict {
-        let mut samples = Samples::new(&self.set.world().folder);
-        let steps = match self.run_steps(&mut samples) {
+    /// Runs all steps while the applications work. Returns the verdicts on the steps and the resources.
+    pub fn run(&self, config: &RunConfig, ctx: &WorkloadContext, runner: &FaultRunner) -> Vec<Verdict> {
+        let mut samples = Samples::new(&config.folder);
+        let mut verdicts = vec![match run_steps(config, ctx, runner, &mut samples) {
             Ok(faults) => Verdict::valid("steps", format!("an upgrade, an undo, a drill, a replaced site and {faults} faults")),
             Err(reason) => Verdict::invalid("steps", reason, Vec::new()),
-        };
-        let mut verdicts = vec![steps, self.set.judge_crashes()];
-        verdicts.extend(self.evidence.judge());
-        if self.config.duration >= STEADY_DURATION_MIN {
+        }];
+        if config.seconds >= STEADY_DURATION_MIN.as_secs() {
             verdicts.extend(samples.judge());
         }
-        Verdict::all("trial", verdicts)
+        verdicts
     }
+}
 
-    /// Returns the number of faults.
-    fn run_steps(&self, samples: &mut Samples) -> Result<usize, String> {
-        let set = &self.set;
-        set.start()?;
-        let login = application::install(set, &self.evidence)?;
-        let mut applications = Vec::from_iter((0..self.config.applications).map(|number| Application::new(number, &login, &self.evidence)));
+/// Returns the number of faults.
+fn run_steps(config: &RunConfig, ctx: &WorkloadContext, runner: &FaultRunner, samples: &mut Samples) -> Result<usize, String> {
+    let world = &ctx.world;
+    sleep(CALM);
+    operate(runner, "upgrade", |_| operator::upgrade(world, &config.program))?;
+    ctx.start_proxies(usize::MAX)?;
+    sleep(CALM);
 
-        let early = applications.len().min(APPLICATIONS_DURING_UPGRADE);
-        self.under_load(&mut applications[..early], || operator::upgrade(set, &self.config.program))?;
-        let faults = self.under_load(&mut applications, || self.inject_faults(samples))?;
-
-        set.report("waiting for the last leases to expire");
-        self.evidence.wait_for_revocations(3 * LEASE_TTL);
-        set.report("restarting all nodes, and reading everything through each one");
-        set.restart_all_at_once()?;
-        set.world().clients.run(|| {
-            scope(|scope| {
-                for application in &mut applications {
-                    scope.spawn(|| set.world().nodes().for_each(|node| application.verify(node)));
-                }
-            });
-        });
-        Ok(faults)
-    }
-
-    /// Runs `steps` while the applications work behind proxies of the installed program.
-    fn under_load<T>(&self, applications: &mut [Application<'_>], steps: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
-        let _proxies = self.set.start_proxies()?;
-        let is_stopped = AtomicBool::new(false);
-        scope(|scope| {
-            for application in applications {
-                scope.spawn(|| self.set.world().clients.run(|| application.work(&is_stopped)));
-            }
-            sleep(CALM);
-            let result = steps();
-            is_stopped.store(true, Ordering::Relaxed);
-            result
-        })
-    }
-
-    fn inject_faults(&self, samples: &mut Samples) -> Result<usize, String> {
-        let (began, duration) = (Instant::now(), self.config.duration);
-        let mut rng = Rng::new(self.config.seed).fork("faults");
-        let mut tasks = TASKS.iter().peekable();
-        let mut faults = 0;
-        while began.elapsed() < duration || tasks.peek().is_some() {
-            Fault::draw(&mut rng, &self.set)?.inject(&self.set)?;
-            faults += 1;
-            if let Some((_, task)) = tasks.next_if(|(percent, _)| began.elapsed() >= duration * *percent / 100) {
-                task(&self.set)?;
-            }
-            sleep(CALM);
-            samples.take(&self.set, began.elapsed())?;
+    let (began, duration) = (Instant::now(), Duration::from_secs(config.seconds));
+    let mut rng = Rng::new(config.seed).fork("faults");
+    let mut tasks = TASKS.iter().peekable();
+    let mut faults = 0;
+    while began.elapsed() < duration || tasks.peek().is_some() {
+        let act = draw_fault(&mut rng, world)?;
+        eprintln!("  {} in {}", act.fault.mode(), act.cluster);
+        runner.inject(&act)?;
+        heal(world)?;
+        faults += 1;
+        if let Some((_, name, task)) = tasks.next_if(|(percent, ..)| began.elapsed() >= duration * *percent / 100) {
+            operate(runner, name, task)?;
         }
-        Ok(faults)
+        sleep(CALM);
+        samples.take(world, began.elapsed())?;
     }
+    Ok(faults)
+}
+
+/// Runs a task of the operator. The report shows it like a fault.
+fn operate(runner: &FaultRunner, name: &str, task: impl FnOnce(&Context) -> Result<(), String>) -> Result<(), String> {
+    eprintln!("  {name}");
+    let value = Value::pair(Value::keyword(name), "all sites");
+    runner.record("start-operator", value.clone(), Some(Ok(Value::Nil)));
+    let result = task(&runner.context).and_then(|()| heal(&runner.context.world));
+    runner.record("stop-operator", value, Some(Ok(Value::Nil)));
+    result
+}
+
+/// Half of the faults hit the primary.
+fn draw_fault(rng: &mut Rng, world: &World) -> Result<ScheduledFault, String> {
+    let primary = protection::await_primary(world)?;
+    let secondaries = Vec::from_iter(world.clusters.iter().filter(|site| site.name != primary.name));
+    let faults = [
+        Fault::Kill(Active),
+        Fault::Pause(Active),
+        Fault::PowerOff(Active),
+        Fault::PowerOff(One),
+        Fault::PowerOff(All),
+        Fault::Site(SiteFault::Isolate),
+        Fault::Switchover,
+    ];
+    let fault = rng.choose(&faults).clone();
+    let site = if rng.chance(0.5) && fault != Fault::Switchover { primary } else { *rng.choose(&secondaries) };
+    let fault = match fault {
+        Fault::Kill(target) if site.name == LASTING_SITE => Fault::Pause(target),
+        Fault::PowerOff(target) if site.name == LASTING_SITE => Fault::Hang(target),
+        fault => fault,
+    };
+    let for_ms = if fault == Fault::Switchover { 0 } else { rng.between(3000, 40_000) };
+    Ok(ScheduledFault { at_ms: 0, for_ms, cluster: site.name.clone(), fault, dice: rng.next_u64(), is_spare: false })
+}
+
+/// Starts and unseals all nodes, and waits until the set would survive the next loss.
+fn heal(world: &World) -> Result<(), String> {
+    world.clusters.iter().try_for_each(|site| site.heal(LONG))?;
+    protection::wait_until_ready(world)?;
+    let has_healthy_voters = |site: &Cluster| {
+        let state = site.active().and_then(|node| node.get("sys/storage/raft/autopilot/state", &site.token()));
+        state.is_some_and(|state| state.body["data"]["failure_tolerance"] == 1)
+    };
+    until("all nodes have caught up", LONG, || world.clusters.iter().all(has_healthy_voters))
 }

@@ -7,13 +7,17 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::faults::power_off;
-use super::set::{LASTING_SITE, TrialSet};
+use super::{LASTING_SITE, heal};
 use crate::client::http::Request;
+use crate::nemesis::context::Context;
 use crate::nemesis::erase_contents;
+use crate::nemesis::site::{power_off, switch_over};
 use crate::work::kv;
+use crate::world::World;
 use crate::world::cluster::{Cluster, LONG};
 use crate::world::node::{Node, PORT};
+use crate::world::operator::coffer;
+use crate::world::protection::await_primary;
 use crate::world::replicate::{self, until};
 
 /// Creates a file that names the node, and waits until the harness has restarted it.
@@ -24,15 +28,14 @@ const ACCIDENT_SECRETS: usize = 20;
 const API: &str = "sys/replication/performance";
 
 /// Installs `program`, and restarts all nodes with `operator restart -all`.
-pub fn upgrade(set: &TrialSet, program: &Path) -> Result<(), String> {
-    set.report("upgrading all nodes");
-    let (installed, unpacked) = (set.installed_program(), set.installed_program().with_extension("new"));
+pub fn upgrade(world: &World, program: &Path) -> Result<(), String> {
+    let (installed, unpacked) = (world.program(), world.program().with_extension("new"));
     fs::copy(program, &unpacked).and_then(|_| fs::rename(unpacked, installed)).map_err(|error| format!("install the program: {error}"))?;
     scope(|scope| {
-        let command = scope.spawn(|| set.coffer(&["operator", "restart", "-all", REQUEST_RESTART]));
+        let command = scope.spawn(|| coffer(world, &["operator", "restart", "-all", REQUEST_RESTART]));
         while !command.is_finished() {
-            for node in set.world().nodes() {
-                let request = set.world().folder.join(format!("operator/restart-{}", node.address.ip()));
+            for node in world.nodes() {
+                let request = world.folder.join(format!("operator/restart-{}", node.address.ip()));
                 if request.exists() {
                     restart(node)?;
                     fs::remove_file(&request).map_err(|error| format!("{}: {error}", request.display()))?;
@@ -42,19 +45,16 @@ pub fn upgrade(set: &TrialSet, program: &Path) -> Result<(), String> {
         }
         command.join().unwrap_or_else(|_| Err("the upgrade has panicked".to_owned()))
     })?;
-    set.heal()?;
+    heal(world)?;
 
-    let version = set.coffer(&["version"])?;
+    let version = coffer(world, &["version"])?;
     let runs_version = |node: &&Node| {
         let status = node.get("sys/seal-status", "");
         status.is_some_and(|status| status.body["coffer_release"].as_str().is_some_and(|release| version.contains(release)))
     };
-    match set.world().nodes().find(|node| !runs_version(node)) {
+    match world.nodes().find(|node| !runs_version(node)) {
         Some(node) => Err(format!("{} doesn't run {version}", node.name)),
-        None => {
-            set.report(&format!("all nodes run {version}"));
-            set.coffer(&["operator", "finish-upgrade"]).map(drop)
-        }
+        None => coffer(world, &["operator", "finish-upgrade"]).map(drop),
     }
 }
 
@@ -67,9 +67,9 @@ fn restart(node: &Node) -> Result<(), String> {
 
 /// A script erases secrets, and disables their mount. The undo must bring them back at all sites. The applications' history shows that it
 /// has left their writes alone.
-pub fn undo(set: &TrialSet) -> Result<(), String> {
-    set.report("undoing an accident");
-    let primary = set.primary_site()?;
+pub fn undo(context: &Context) -> Result<(), String> {
+    let world = &*context.world;
+    let primary = await_primary(world)?;
     kv::mount(primary, ACCIDENT_MOUNT, 0)?;
     let paths = Vec::from_iter((0..ACCIDENT_SECRETS).map(|number| format!("{ACCIDENT_MOUNT}/data/{number}")));
     for path in &paths {
@@ -87,44 +87,40 @@ pub fn undo(set: &TrialSet) -> Result<(), String> {
     let disable = Request::new("DELETE", format!("sys/mounts/{ACCIDENT_MOUNT}")).with_token(token);
     active.ask(&disable).filter(|reply| reply.status < 300).ok_or("the mount was not disabled")?;
 
-    set.coffer(&["undo", &format!("-from={issue_time}"), &format!("-accessor={accessor}")])?;
+    coffer(world, &["undo", &format!("-from={issue_time}"), &format!("-accessor={accessor}")])?;
     let has_secret = |site: &Cluster, path: &String| {
         site.active().and_then(|node| node.get(path, &site.token())).is_some_and(|reply| reply.body["data"]["data"]["v"] == *path)
     };
-    until("all sites have the secrets again", LONG, || {
-        set.world().clusters.iter().all(|site| paths.iter().all(|path| has_secret(site, path)))
-    })
+    until("all sites have the secrets again", LONG, || world.clusters.iter().all(|site| paths.iter().all(|path| has_secret(site, path))))
 }
 
-pub fn drill(set: &TrialSet) -> Result<(), String> {
-    let name = &set.primary_site()?.name;
-    set.report(&format!("running a drill of {name} (primary)"));
-    set.coffer(&["site", "drill", "-for=30s", name])?;
-    set.heal()
+pub fn drill(context: &Context) -> Result<(), String> {
+    let world = &*context.world;
+    let name = &await_primary(world)?.name;
+    coffer(world, &["site", "drill", "-for=30s", name]).map(drop)
 }
 
 /// Destroys the primary, and sets up empty machines under its name and addresses.
-pub fn replace_site(set: &TrialSet) -> Result<(), String> {
-    if set.primary()? == LASTING_SITE {
-        set.coffer(&["replication", "switchover", &format!("-to={}", set.world().first().name)])?;
-        set.heal()?;
+pub fn replace_site(context: &Context) -> Result<(), String> {
+    let world = &*context.world;
+    if await_primary(world)?.name == LASTING_SITE {
+        switch_over(context, &world.first().name)?;
+        heal(world)?;
     }
-    let lost = set.primary_site()?;
-    set.report(&format!("replacing {} (primary)", lost.name));
-    let rules = power_off(set, &lost.nodes, true);
+    let lost = await_primary(world)?;
+    let rules = power_off(context, &Vec::from_iter(&lost.nodes), Node::kill);
     for node in &lost.nodes {
         erase_contents(&node.data).map_err(|error| format!("{}: erase the disk: {error}", node.name))?;
     }
 
-    let successor = set.primary_site()?;
+    let successor = await_primary(world)?;
     successor.must(&format!("{API}/primary/revoke-secondary"), &json!({ "id": lost.name, "force": true }))?;
     for node in &lost.nodes {
         let request = json!({ "cluster_addr": format!("https://{}:{}", node.address.ip(), PORT + 1) });
         // The first address identifies the site, and the others are then unknown.
         let _ = successor.await_active()?.must(&format!("{API}/forget-replaced"), &successor.token(), request);
     }
-    set.network().remove(rules);
+    context.network.remove(rules);
     lost.bring_up()?;
-    replicate::activate(successor, lost, &lost.name)?;
-    set.heal()
+    replicate::activate(successor, lost, &lost.name)
 }

@@ -8,8 +8,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::set::{LASTING_SITE, TrialSet};
+use super::LASTING_SITE;
 use crate::check::Verdict;
+use crate::world::World;
 use crate::world::node::Node;
 
 const RESOURCES: [&str; 4] = ["memory_mib", "disk_mib", "files", "tasks"];
@@ -32,14 +33,14 @@ impl Samples {
         Self { file: folder.join("resources.csv"), lasting_site: Vec::new(), all_nodes: Vec::new() }
     }
 
-    pub fn take(&mut self, set: &TrialSet, elapsed: Duration) -> Result<(), String> {
+    pub fn take(&mut self, world: &World, elapsed: Duration) -> Result<(), String> {
         let mut lines = if self.all_nodes.is_empty() { format!("seconds,node,{}\n", RESOURCES.join(",")) } else { String::new() };
         let (mut lasting_site, mut all_nodes) = (Usage::default(), Usage::default());
-        for node in set.world().nodes() {
+        for node in world.nodes() {
             let usage = usage(node).ok_or_else(|| format!("{} reports no metrics", node.name))?;
             lines += &format!("{},{},{}\n", elapsed.as_secs(), node.name, usage.map(|value| format!("{value:.0}")).join(","));
             add(&mut all_nodes, usage);
-            if node.cluster == set.world().clusters[LASTING_SITE].name {
+            if node.cluster == LASTING_SITE {
                 add(&mut lasting_site, usage);
             }
         }

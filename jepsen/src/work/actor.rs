@@ -31,7 +31,7 @@ pub struct Actor<'s> {
 impl<'s> Actor<'s> {
     /// Creates an actor that sends requests to `node`, with a token that has all permissions in its cluster.
     pub fn new(ctx: &'s WorkloadContext, workload: &'static str, slot: usize, node: &'s Node, rng: Rng) -> Self {
-        let (process, connection) = (ctx.process(), Connection::new(node.address));
+        let (process, connection) = (ctx.process(), Connection::new(ctx.address_for(node)));
         Self { ctx, slot, steps: 0, rng, workload, process, node, connection, counts: (0, 0) }
     }
 
@@ -54,7 +54,7 @@ impl<'s> Actor<'s> {
     pub fn move_to(&mut self, node: &'s Node) {
         if node.name != self.node.name {
             self.node = node;
-            self.connection = Connection::new(node.address);
+            self.connection = Connection::new(self.ctx.address_for(node));
         }
     }
 
@@ -102,12 +102,13 @@ impl<'s> Actor<'s> {
         u64::try_from(self.ctx.recorder.start().elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 
-    /// Sends a request with the actor's token.
+    /// Sends a request with the actor's token. In a protected set, a read is linearizable at any site.
     ///
     /// # Errors
     /// If there is no response within the deadline.
     pub fn ask(&mut self, request: Request) -> Result<Reply, Failure> {
-        let request = request.with_token(&self.token());
+        let is_read = matches!(&*request.method, "GET" | "LIST");
+        let request = if self.ctx.is_protected && is_read { linearizable(request) } else { request }.with_token(&self.token());
         self.ask_bare(&request)
     }
 
@@ -162,7 +163,7 @@ impl<'s> Actor<'s> {
         self.record(with_headers(op, outcome.reply()));
         if kind == Kind::Info {
             self.process = self.ctx.process();
-            self.connection = Connection::new(self.node.address);
+            self.connection = Connection::new(self.ctx.address_for(self.node));
         }
         kind
     }
@@ -170,6 +171,11 @@ impl<'s> Actor<'s> {
     fn record(&self, op: Op) -> Op {
         self.ctx.recorder.record(op).expect("the disk takes the history")
     }
+}
+
+/// Makes a secondary confirm a read with its primary.
+pub fn linearizable(request: Request) -> Request {
+    request.with_header("X-Coffer-Consistency", "primary")
 }
 
 /// Adds the index headers and the request id of a response.

@@ -5,6 +5,7 @@
 
 pub mod actor;
 pub mod append;
+pub mod applications;
 pub mod audit;
 pub mod burn;
 pub mod canary;
@@ -47,6 +48,11 @@ pub trait Workload: Send + Sync {
     /// Role of a cluster that the workload needs besides the first one.
     fn needs(&self) -> Option<Part> {
         None
+    }
+
+    /// Reports whether the workload runs in a set with or without `--protect`. With it, any site may be the primary.
+    fn supports(&self, is_protected: bool) -> bool {
+        !is_protected
     }
 
     /// Reports whether the checker requires every acknowledged write. Faults that [discard
@@ -116,6 +122,7 @@ pub fn all() -> Vec<Box<dyn Workload>> {
         Box::new(fence::Fence::default()),
         Box::new(ledger::Ledger::default()),
         Box::new(takeover::Takeover::default()),
+        Box::new(applications::Applications::new(applications::COUNT)),
     ]
 }
 

@@ -12,26 +12,44 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use crate::check::{Valid, Verdict, coverage};
+use crate::check::{Valid, Verdict, applications, coverage, failover};
 use crate::core::{Format, History, Kind, Process, Recorder, Rng, Value};
 use crate::nemesis::context::Context;
+use crate::nemesis::fault::Fault;
 use crate::nemesis::fault_runner::FaultRunner;
 use crate::nemesis::network::Network;
 use crate::nemesis::plan::{Demand, Plan};
+use crate::trial::Trial;
 use crate::world::cluster::Cluster;
 use crate::world::node::Node;
+use crate::world::rule::Rule;
 use crate::world::topo::{Part, Topology};
-use crate::world::{Options, World, dr, process, replicate};
+use crate::world::{Options, World, dr, process, protection, replicate};
 
 use super::actor::Actor;
+use super::applications::Applications;
 use super::burn::CpuLoad;
 use super::context::WorkloadContext;
-use super::{Workload, compared, named, sampler, suitable};
+use super::{Workload, compared, decided, named, sampler, suitable};
 
 /// Maximum time for healing. More is a finding.
 const HEAL: Duration = Duration::from_secs(60);
 /// Time for which the workloads continue after healing.
 const TAIL: Duration = Duration::from_secs(3);
+
+/// Small enough to be reached within a trial.
+const HISTORY_BYTES: u64 = 32 << 20;
+
+/// The conditions of the sites of a run.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Setting {
+    /// Whether the set has the settings of `coffer site protect`.
+    pub is_protected: bool,
+    /// Round trip between two sites.
+    pub round_trip: Duration,
+    /// Whether clients send their requests to `coffer proxy`.
+    pub has_proxies: bool,
+}
 
 /// Configuration of a run.
 #[derive(Clone, Debug)]
@@ -40,6 +58,10 @@ pub struct RunConfig {
     pub program: PathBuf,
     /// The clusters.
     pub topology: Topology,
+    /// Distance, protection and proxies.
+    pub setting: Setting,
+    /// The steps that take the place of the planned faults.
+    pub trial: Option<Trial>,
     /// Names of workloads.
     pub workloads: Vec<String>,
     /// Names of faults.
@@ -70,6 +92,32 @@ pub struct RunConfig {
     pub is_captured: bool,
 }
 
+impl RunConfig {
+    /// Returns the configuration of a run without workloads and faults.
+    pub fn new(program: PathBuf, topology: Topology, seed: u64, folder: PathBuf) -> Self {
+        Self {
+            program,
+            topology,
+            setting: Setting::default(),
+            trial: None,
+            workloads: Vec::new(),
+            nemesis: Vec::new(),
+            plan: None,
+            hands: 1,
+            seconds: 0,
+            seed,
+            folder,
+            rate: 300.0,
+            deadline: Duration::from_secs(5),
+            storage: String::new(),
+            stanzas: String::new(),
+            env: Vec::new(),
+            burn: 0,
+            is_captured: false,
+        }
+    }
+}
+
 /// Receives the progress of a run.
 pub trait Watch: Sync {
     /// A phase begins.
@@ -85,12 +133,16 @@ pub trait Watch: Sync {
 pub fn run(config: &RunConfig, watch: &dyn Watch) -> Result<Verdict, String> {
     let rng = Rng::new(config.seed);
     let mut workloads = config.workloads.iter().map(|name| named(name)).collect::<Result<Vec<_>, _>>()?;
+    if let Some(trial) = &config.trial {
+        workloads = vec![Box::new(Applications::new(trial.applications))];
+    }
     suitable::check(&workloads, &config.topology, &config.nemesis)?;
     let demand = Demand { kinds: config.nemesis.clone(), topology: config.topology.clone(), seconds: config.seconds, hands: config.hands };
     let plan = match &config.plan {
         Some(plan) => plan.clone(),
         None => Plan::new(&demand, &rng.fork("nemesis"))?,
     };
+    suitable::check_protection(&workloads, &config.topology, &plan, config.setting.is_protected)?;
     fs::create_dir_all(&config.folder).map_err(|error| format!("{}: {error}", config.folder.display()))?;
     process::write_down(&config.folder.join("harness"), std::process::id())?;
     save(&config.folder, "plan.json", &planned(config, &plan))?;
@@ -98,11 +150,11 @@ pub fn run(config: &RunConfig, watch: &dyn Watch) -> Result<Verdict, String> {
     watch.phase("starting nodes");
     let has = |kind: &str| config.nemesis.iter().any(|name| name == kind);
     let options = Options {
-        program: config.program.clone(),
+        program: config.trial.as_ref().map_or(&config.program, |trial| &trial.earlier_program).clone(),
         topology: config.topology.clone(),
         disk_mib: has("disk").then_some(192),
         has_bad_disks: !has("disk") && (has("power") || has("bad-disk") || has("gray")),
-        has_stoppable_clocks: has("freeze"),
+        has_preload: plan.faults().any(Fault::needs_preload),
         has_balancers: false,
         storage: config.storage.clone(),
         stanzas: config.stanzas.clone(),
@@ -112,14 +164,23 @@ pub fn run(config: &RunConfig, watch: &dyn Watch) -> Result<Verdict, String> {
     if config.is_captured {
         world.switch.capture(&config.folder.join("network.pcap")).map_err(|error| format!("network.pcap: {error}"))?;
     }
+    let network = Arc::new(Network::with_line(world.clone(), &Rule::distance(config.setting.round_trip)));
     world.bring_up()?;
+    if config.setting.is_protected || plan.faults().any(|fault| matches!(fault, Fault::Site(_))) {
+        protection::mount(&world)?;
+    }
+    if config.setting.is_protected {
+        protection::enable(&world)?;
+        world.first().must("sys/config/history", &json!({ "retention": "72h", "max_bytes": HISTORY_BYTES }))?;
+    }
 
-    let recorder = Recorder::create(&config.folder).map_err(|error| error.to_string())?;
-    let ctx = WorkloadContext::new(world.clone(), Arc::new(recorder), config.deadline);
+    let recorder = Arc::new(Recorder::create(&config.folder).map_err(|error| error.to_string())?);
+    let ctx = WorkloadContext::new(world.clone(), recorder.clone(), config.deadline, config.setting.is_protected);
     workloads.iter_mut().try_for_each(|workload| workload.set_up(&ctx))?;
-    let fault_runner = FaultRunner {
-        context: Context { world: world.clone(), network: Arc::new(Network::new(world.clone())), recorder: ctx.recorder.clone() },
-    };
+    if config.setting.has_proxies {
+        ctx.start_proxies(config.trial.as_ref().map_or(usize::MAX, |_| Trial::APPLICATIONS_DURING_UPGRADE))?;
+    }
+    let fault_runner = FaultRunner::new(Context { world: world.clone(), network, recorder });
 
     let performance = Performance { config, plan: &plan, ctx: &ctx, fault_runner: &fault_runner, workloads: &workloads, rng: &rng, watch };
     let burning = CpuLoad::threads(config.burn);
@@ -146,6 +207,11 @@ fn planned(config: &RunConfig, plan: &Plan) -> serde_json::Value {
         "deadline_ms": u64::try_from(config.deadline.as_millis()).unwrap_or(u64::MAX),
         "storage": config.storage,
         "burn": config.burn,
+        "hands": config.hands,
+        "protect": config.setting.is_protected,
+        "round_trip_ms": u64::try_from(config.setting.round_trip.as_millis()).unwrap_or(u64::MAX),
+        "proxy": config.setting.has_proxies,
+        "trial": config.trial.is_some(),
         "acts": plan.hands,
     })
 }
@@ -179,22 +245,24 @@ impl Performance<'_> {
     fn play(&self) -> Vec<Verdict> {
         let world = &self.ctx.world;
         self.watch.phase("working under faults");
-        let mut findings = vec![self.work()];
+        let mut findings = self.work();
+        self.ctx.stop_proxies();
         self.watch.phase("reading everything");
-        findings.extend(converged(world));
+        findings.extend(converged(world, self.ctx.is_protected));
         self.epilogue("quiet");
         self.watch.phase("killing and starting everything");
         world.nodes().for_each(Node::kill);
-        let again = self.fault_runner.heal(HEAL);
+        let again = self.heal();
         findings.push(outcome("restart", again, "all nodes were killed at once and serve again"));
-        findings.extend(converged(world));
+        findings.extend(converged(world, self.ctx.is_protected));
         self.epilogue("restarted");
         findings.push(crashes(world));
         findings
     }
 
-    /// Runs workloads and faults, and then heals the clusters while the workloads continue. The verdict is whether all nodes recovered.
-    fn work(&self) -> Verdict {
+    /// Runs workloads and faults, and then heals the clusters while the workloads continue. The last verdict is whether all nodes
+    /// recovered.
+    fn work(&self) -> Vec<Verdict> {
         let course = Course { begin: Instant::now(), is_over: AtomicBool::new(false), good: AtomicU64::new(0), bad: AtomicU64::new(0) };
         let total: usize = self.workloads.iter().map(|workload| workload.processes(&self.ctx.world)).sum();
         let gap = total as f64 / self.config.rate.max(0.1);
@@ -212,14 +280,29 @@ impl Performance<'_> {
                     std::thread::sleep(Duration::from_millis(500));
                 }
             });
-            self.fault_runner.act(self.plan, course.begin);
-            let rest = Duration::from_secs(self.config.seconds).saturating_sub(course.begin.elapsed());
-            std::thread::sleep(rest);
-            let healed = self.fault_runner.heal(HEAL);
+            let duration = Duration::from_secs(self.config.seconds);
+            let mut verdicts = Vec::new();
+            if let Some(trial) = &self.config.trial {
+                verdicts = trial.run(self.config, self.ctx, self.fault_runner);
+            } else {
+                self.fault_runner.act(self.plan, course.begin);
+                std::thread::sleep(duration.saturating_sub(course.begin.elapsed()));
+            }
+            let healed = self.heal();
             std::thread::sleep(TAIL);
             course.is_over.store(true, Ordering::Relaxed);
-            outcome("recovery", healed, "all nodes serve after the last fault, and only needed unseal keys")
+            verdicts.push(outcome("recovery", healed, "all nodes serve after the last fault, and only needed unseal keys"));
+            verdicts
         })
+    }
+
+    fn heal(&self) -> Result<(), String> {
+        self.fault_runner.heal(HEAL)?;
+        if self.ctx.is_protected { protection::wait_until_ready(&self.ctx.world) } else { Ok(()) }
+    }
+
+    fn seat(&self, workload: &dyn Workload, slot: usize) -> &Node {
+        if self.ctx.is_protected { self.ctx.world.across(slot) } else { workload.seat(&self.ctx.world, slot) }
     }
 
     /// Runs a process of a workload: one step about every `gap` seconds, until the end.
@@ -228,15 +311,19 @@ impl Performance<'_> {
         let rng = self.rng.fork(&format!("{} {slot}", workload.name()));
         let mut pace = rng.fork("pace");
         enter(ctx);
-        let mut actor = Actor::new(ctx, workload.name(), slot, workload.seat(&ctx.world, slot), rng);
+        let mut actor = Actor::new(ctx, workload.name(), slot, self.seat(workload, slot), rng);
         let mut due = course.begin + Duration::from_secs_f64(pace.exponential(gap));
         while !course.is_over.load(Ordering::Relaxed) {
             std::thread::sleep(due.saturating_duration_since(Instant::now()).min(Duration::from_millis(200)));
             if Instant::now() < due {
                 continue;
             }
-            actor.steps += 1;
-            workload.step(&mut actor);
+            let clients = ctx.clients();
+            if slot < clients.slot_limit {
+                actor.steps += 1;
+                workload.step(&mut actor);
+            }
+            drop(clients);
             let (ok, not) = actor.take_counts();
             course.good.fetch_add(ok, Ordering::Relaxed);
             course.bad.fetch_add(not, Ordering::Relaxed);
@@ -252,7 +339,8 @@ impl Performance<'_> {
             scope.spawn(|| {
                 enter(ctx);
                 for workload in workloads {
-                    let seats = (0..workload.processes(&ctx.world)).map(|slot| workload.seat(&ctx.world, slot));
+                    let slots = if ctx.is_protected { ctx.world.nodes().count() } else { workload.processes(&ctx.world) };
+                    let seats = (0..slots).map(|slot| self.seat(workload.as_ref(), slot));
                     let nodes: BTreeMap<&str, &Node> = seats.map(|node| (node.name.as_str(), node)).collect();
                     for (slot, node) in nodes.into_values().enumerate() {
                         let rng = rng.fork(&format!("{} {when} {slot}", workload.name()));
@@ -276,8 +364,8 @@ fn outcome(name: &str, result: Result<(), String>, good: &str) -> Verdict {
 }
 
 /// Checks whether secondaries have the same state as the primary.
-fn converged(world: &World) -> Vec<Verdict> {
-    let [primary, secondaries @ ..] = &world.clusters[..] else { return Vec::new() };
+fn converged(world: &World, is_protected: bool) -> Vec<Verdict> {
+    let primary = is_protected.then(|| protection::primary(world)).flatten().unwrap_or(world.first());
     let one = |secondary: &Cluster| {
         if secondary.part == Part::DrSecondary {
             let result = dr::converge(primary, secondary, HEAL);
@@ -288,7 +376,7 @@ fn converged(world: &World) -> Vec<Verdict> {
             result.as_ref().map(|took| format!("equal roots at equal positions after {:.1} s", took.as_secs_f64())).unwrap_or_default();
         outcome(&format!("convergence {}", secondary.name), result.map(drop), &good)
     };
-    secondaries.iter().map(one).collect()
+    world.clusters.iter().filter(|site| site.name != primary.name).map(one).collect()
 }
 
 /// Finds nodes that stopped unexpectedly, and panics in logs.
@@ -316,6 +404,12 @@ fn judge(
     let evidence = coverage::faults(&history, &plan.modes());
     let (aftermath, healed) = (aftermath(&history), coverage::healed(&history));
     let mut children = Vec::new();
+    if plan.faults().any(|fault| *fault == Fault::LosePrimary) {
+        children.push(failover::check(&history));
+    }
+    if config.trial.is_some() {
+        children.push(decided("responses", applications::responses(&history)));
+    }
     for workload in workloads {
         let mine = History::from_ops(history.take_workload(workload.name()).ops);
         mine.write(&config.folder.join(format!("{}.edn", workload.name())), Format::Edn).map_err(|error| error.to_string())?;

@@ -88,6 +88,10 @@ fn look(cluster: &Cluster, node: &Node, connection: &mut Connection, at: Duratio
         let replication = get("sys/replication/performance/status", "").map(|reply| reply.body["data"].clone()).unwrap_or_default();
         note("mode", replication["mode"].clone());
         note("state", replication["state"].clone());
+        note("fenced", replication["fenced_by_generation"].clone());
+        note("ready", replication["auto_failover"]["ready"].clone());
+        note("reason", replication["auto_failover"]["reason"].clone());
+        note("pause", replication["auto_failover"]["expected_pause_seconds"].clone());
         note("root", replication["merkle_root"].clone());
         let position = if replication["mode"] == "primary" { "last_performance_wal" } else { "last_remote_wal" };
         note("record", replication[position].clone());

@@ -1,6 +1,7 @@
 //! Rejects combinations of workloads, topology and faults whose verdict would mean nothing.
 
-use crate::nemesis::plan::discards_writes;
+use crate::nemesis::fault::Fault;
+use crate::nemesis::plan::{Plan, discards_writes};
 use crate::world::topo::{Part, Topology};
 
 use super::{Workload, all};
@@ -26,13 +27,57 @@ pub fn check(workloads: &[Box<dyn Workload>], topology: &Topology, faults: &[Str
     Ok(())
 }
 
+/// Checks that workloads and faults fit a set with or without `--protect`.
+///
+/// # Errors
+/// With the first that doesn't.
+pub fn check_protection(workloads: &[Box<dyn Workload>], topology: &Topology, plan: &Plan, is_protected: bool) -> Result<(), String> {
+    let secondaries = topology.clusters.iter().filter(|(_, part, _)| *part == Part::Secondary).count();
+    if is_protected && (secondaries < 2 || topology.has(Part::DrSecondary)) {
+        return Err("--protect needs two secondaries, and no DR secondary: --topo P3+S3+S3".to_owned());
+    }
+    let unsuitable_workload = workloads.iter().find(|workload| !workload.supports(is_protected)).map(|workload| workload.name());
+    let is_unsuitable =
+        |fault: &&Fault| if is_protected { fault.is_across() } else { matches!(fault, Fault::LosePrimary | Fault::Switchover) };
+    match unsuitable_workload.or_else(|| plan.faults().find(is_unsuitable).map(Fault::kind)) {
+        None => Ok(()),
+        Some(name) if is_protected => {
+            let names = Vec::from_iter(all().iter().filter(|workload| workload.supports(true)).map(|workload| workload.name()));
+            Err(format!(
+                "`{name}` needs fixed roles, but with --protect the sites elect their primary. Its workloads: {}",
+                names.join(", ")
+            ))
+        }
+        Some(name) => Err(format!("`{name}` needs --topo P3+S3+S3 --protect")),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::Rng;
+    use crate::nemesis::plan::Demand;
     use crate::work::named;
 
     fn verdict(workload: &str, topology: &str, fault: &str) -> Result<(), String> {
         check(&[named(workload).unwrap()], &topology.parse().unwrap(), &[fault.to_owned()])
+    }
+
+    #[test]
+    fn protection_is_needed_or_in_the_way() {
+        for (workload, topology, fault, is_protected, expected) in [
+            ("applications", "P1+S1+S1", "lose-primary", true, ""),
+            ("applications", "P1+S1+S1", "kill", false, "`applications` needs --topo P3+S3+S3 --protect"),
+            ("register", "P1+S1+S1", "lose-primary", false, "`lose-primary` needs --topo"),
+            ("register", "P3+S3", "kill", true, "two secondaries"),
+            ("register", "P1+S1+S1", "role", true, "`role` needs fixed roles"),
+            ("prefix", "P1+S1+S1", "kill", true, "Its workloads: register, set, append, applications"),
+        ] {
+            let demand = Demand { kinds: vec![fault.to_owned()], topology: topology.parse().unwrap(), seconds: 1, hands: 1 };
+            let plan = Plan::new(&demand, &Rng::new(1)).unwrap();
+            let error = check_protection(&[named(workload).unwrap()], &demand.topology, &plan, is_protected).err().unwrap_or_default();
+            assert!(error.contains(expected) && error.is_empty() == expected.is_empty(), "{workload} {fault}: {error}");
+        }
     }
 
     #[test]

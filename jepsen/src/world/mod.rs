@@ -14,14 +14,17 @@ pub mod faultfs;
 pub mod link;
 pub mod netns;
 pub mod node;
+pub mod operator;
 pub mod packet;
 pub mod pcap;
+pub mod preload;
 pub mod probe;
 pub mod process;
+pub mod protection;
+pub mod proxy;
 pub mod replicate;
 pub mod rule;
 pub mod stop;
-pub mod stopped_clock;
 pub mod switch;
 pub mod topo;
 
@@ -49,8 +52,8 @@ pub struct Options {
     pub disk_mib: Option<u64>,
     /// Whether the nodes' disks can fail.
     pub has_bad_disks: bool,
-    /// Whether the nodes' monotonic clocks can be stopped.
-    pub has_stoppable_clocks: bool,
+    /// Whether the nodes' clocks and syncs can be changed.
+    pub has_preload: bool,
     /// Lines for `storage "raft"`, such as `snapshot_threshold = 100`.
     pub storage: String,
     /// Stanzas for each node's configuration.
@@ -69,7 +72,7 @@ impl Options {
             topology,
             disk_mib: None,
             has_bad_disks: false,
-            has_stoppable_clocks: false,
+            has_preload: false,
             storage: String::new(),
             stanzas: String::new(),
             env: Vec::new(),
@@ -166,6 +169,18 @@ impl World {
         pairs.map(|pair| (pair, rule.clone())).collect()
     }
 
+    /// Returns `rule` for all connections between clusters that `includes` selects by the numbers of sender and receiver.
+    pub fn lines(&self, rule: &Rule, includes: impl Fn(usize, usize) -> bool) -> Vec<(Pair, Rule)> {
+        let sites = 0..self.clusters.len();
+        let pairs = sites.clone().flat_map(|from| sites.clone().map(move |to| (from, to)));
+        pairs.filter(|(from, to)| from != to && includes(*from, *to)).flat_map(|(from, to)| self.line(from, to, rule)).collect()
+    }
+
+    /// The program that the next start of a node runs.
+    pub fn program(&self) -> PathBuf {
+        self.folder.join("program")
+    }
+
     /// Returns the rules that drop all packets from and to `node`.
     pub fn silence(&self, node: &Node) -> Vec<(Pair, Rule)> {
         let others = (0..self.clusters.len()).flat_map(|site| self.site_links(site)).filter(|link| *link != node.link);
@@ -223,6 +238,6 @@ fn settings(folder: &Path, options: &Options) -> Result<Settings, String> {
     std::fs::create_dir_all(folder).map_err(name)?;
     // A copy instead of a link, because a build may write to the file.
     std::fs::copy(&options.program, &program).map_err(name)?;
-    let clock_library = options.has_stoppable_clocks.then(|| stopped_clock::build_library(folder)).transpose()?;
-    Ok(Settings { program, clock_library, storage: options.storage.clone(), stanzas: options.stanzas.clone(), env: options.env.clone() })
+    let preload_library = options.has_preload.then(|| preload::build_library(folder)).transpose()?;
+    Ok(Settings { program, preload_library, storage: options.storage.clone(), stanzas: options.stanzas.clone(), env: options.env.clone() })
 }

@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 
 use super::faultfs::Disk;
 use super::netns::{Namespace, command};
+use super::preload::Preload;
 use super::process::{Process, Start};
-use super::stopped_clock::StoppableClock;
 use crate::client::http::{Connection, Reply, Request};
 
 /// Port of each node's API. The next port is for the cluster.
@@ -39,7 +39,7 @@ pub struct Node {
     pub data: PathBuf,
     start: Start,
     process: Mutex<Option<Process>>,
-    clock: Mutex<Option<StoppableClock>>,
+    preload: Mutex<Option<Preload>>,
     crashes: Mutex<Vec<String>>,
     /// Whether a failpoint may stop the process.
     is_doomed: AtomicBool,
@@ -52,8 +52,8 @@ pub struct Node {
 pub struct Settings {
     /// The program under test.
     pub program: PathBuf,
-    /// The library that stops clocks, if they can be stopped.
-    pub clock_library: Option<PathBuf>,
+    /// The preloaded library, if the run has it.
+    pub preload_library: Option<PathBuf>,
     /// Lines for `storage "raft"`.
     pub storage: String,
     /// Additional stanzas.
@@ -96,11 +96,11 @@ impl Node {
         let logs = folder.join("logs");
         let written = fs::create_dir_all(&data).and_then(|()| fs::create_dir_all(&logs)).and_then(|()| fs::write(&config, text));
         written.map_err(|error| format!("{}: {error}", home.display()))?;
-        let (clock, clock_env) = settings.clock_library.as_ref().map(|library| StoppableClock::new(library, &home)).transpose()?.unzip();
+        let (preload, preload_env) = settings.preload_library.as_ref().map(|library| Preload::new(library, &home)).transpose()?.unzip();
         let start = Start {
             program: settings.program.clone(),
             args: vec!["server".to_owned(), format!("-config={}", config.display())],
-            env: settings.env.iter().cloned().chain(clock_env.into_iter().flatten()).collect(),
+            env: settings.env.iter().cloned().chain(preload_env.into_iter().flatten()).collect(),
             log: logs.join(format!("{name}.log")),
             list: folder.join("processes"),
         };
@@ -113,7 +113,7 @@ impl Node {
             data,
             start,
             process: Mutex::new(None),
-            clock: Mutex::new(clock),
+            preload: Mutex::new(preload),
             crashes: Mutex::default(),
             is_doomed: AtomicBool::new(false),
             disk,
@@ -142,6 +142,11 @@ impl Node {
         if self.has_ended() { Err(format!("{}: ended as it started\n{}", self.name, self.log_end())) } else { Ok(()) }
     }
 
+    /// The URL of the API.
+    pub fn url(&self) -> String {
+        format!("http://{}", self.address)
+    }
+
     /// The configuration file.
     pub fn config(&self) -> PathBuf {
         self.data.with_file_name("config.hcl")
@@ -164,7 +169,7 @@ impl Node {
 
     /// Sends SIGKILL. If the process had ended by itself, records a crash.
     pub fn kill(&self) {
-        self.clock().iter_mut().for_each(StoppableClock::cancel_stop);
+        self.preload().iter_mut().for_each(Preload::cancel_stop);
         if let Some(status) = self.process().take().and_then(|mut process| process.ended()) {
             self.note_crash(status.to_string());
         }
@@ -190,16 +195,17 @@ impl Node {
     /// Sends SIGSTOP, and stops the monotonic clocks of the process if that is possible.
     pub fn freeze(&self) {
         self.pause();
-        self.clock().iter_mut().for_each(StoppableClock::stop);
+        self.preload().iter_mut().for_each(Preload::stop);
     }
 
-    fn clock(&self) -> MutexGuard<'_, Option<StoppableClock>> {
-        self.clock.lock().unwrap_or_else(PoisonError::into_inner)
+    /// The settings of the preloaded library, if the run has it.
+    pub fn preload(&self) -> MutexGuard<'_, Option<Preload>> {
+        self.preload.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sends SIGCONT.
     pub fn resume(&self) {
-        self.clock().iter_mut().for_each(StoppableClock::resume);
+        self.preload().iter_mut().for_each(Preload::resume);
         if let Some(process) = self.process().as_mut() {
             process.resume();
         }

@@ -30,6 +30,9 @@ pub struct Rule {
     /// Packets to this TCP port are lost.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub blocked_port: Option<u16>,
+    /// Packets of more bytes are lost.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub packet_bytes_max: Option<usize>,
     /// Minimum delay, in microseconds.
     pub delay_us: u64,
     /// Additional random delay, in microseconds. The order of packets changes only with `reorder`.
@@ -57,6 +60,11 @@ impl Rule {
     /// The rule of a cut connection.
     pub fn cut() -> Self {
         Self { drop: true, ..Self::default() }
+    }
+
+    /// The rule of each direction of a line with this round trip.
+    pub fn distance(round_trip: Duration) -> Self {
+        Self { delay_us: u64::try_from(round_trip.as_micros() / 2).unwrap_or(u64::MAX), ..Self::default() }
     }
 
     /// Reports whether the rule has no effect.
@@ -91,7 +99,8 @@ impl Direction {
     /// Applies the rule to a packet that is sent at `now`. Returns zero, one or two deliveries.
     pub fn pass(&mut self, now: Duration, packet: &[u8]) -> Vec<PacketInFlight> {
         let is_blocked = self.rule.blocked_port.is_some_and(|port| packet::destination_port(packet) == Some(port));
-        if self.rule.drop || is_blocked || self.happens(self.rule.loss) {
+        let is_too_large = self.rule.packet_bytes_max.is_some_and(|max| packet.len() > max);
+        if self.rule.drop || is_blocked || is_too_large || self.happens(self.rule.loss) {
             return Vec::new();
         }
         let mut packet = packet.to_vec();
@@ -151,6 +160,12 @@ mod tests {
     fn an_open_line_delivers_at_once_and_a_cut_one_never() {
         assert!(thousand(Rule::default()).iter().enumerate().all(|(n, dues)| *dues == [Duration::from_millis(n as u64)]));
         assert!(thousand(Rule::cut()).iter().all(Vec::is_empty));
+    }
+
+    #[test]
+    fn only_packets_above_the_limit_are_lost() {
+        let delivered = |max| thousand(Rule { packet_bytes_max: Some(max), ..Rule::default() }).concat().len();
+        assert_eq!((delivered(99), delivered(100)), (0, 1000));
     }
 
     #[test]

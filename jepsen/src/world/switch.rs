@@ -78,11 +78,6 @@ impl Switch {
         }
     }
 
-    /// Removes all rules.
-    pub fn clear(&self) {
-        lock(&self.state).directions.values_mut().for_each(|direction| direction.rule = Rule::default());
-    }
-
     /// Returns the rules that have an effect.
     pub fn rules(&self) -> Vec<(Pair, Rule)> {
         let state = lock(&self.state);

@@ -34,15 +34,15 @@ impl FromStr for Topology {
         let mut clusters: Vec<(String, Part, usize)> = Vec::new();
         for (n, word) in text.split('+').enumerate() {
             let (part, letter, size) = match (word.chars().next(), n) {
-                (Some('P'), 0) => (Part::Primary, "p", &word[1..]),
-                (Some('S'), 1..) => (Part::Secondary, "s", &word[1..]),
-                (Some('D'), 1..) => (Part::DrSecondary, "d", &word[1..]),
-                (_, 0) => (Part::Alone, "a", word),
+                (Some('P'), 0) => (Part::Primary, 'p', &word[1..]),
+                (Some('S'), 1..) => (Part::Secondary, 's', &word[1..]),
+                (Some('D'), 1..) => (Part::DrSecondary, 'd', &word[1..]),
+                (_, 0) => (Part::Alone, 'a', word),
                 _ => return Err(wrong()),
             };
             let size: usize = size.parse().map_err(|_| wrong())?;
-            let number = clusters.iter().filter(|(_, other, _)| *other == part).count() + 1;
-            let name = if number > 1 { format!("{letter}{number}") } else { letter.to_owned() };
+            let earlier = clusters.iter().filter(|(_, other, _)| *other == part).count();
+            let name = (letter..='z').nth(earlier).ok_or_else(wrong)?.to_string();
             clusters.push((name, part, size));
         }
         let is_pair = clusters[0].1 == Part::Primary;

@@ -28,22 +28,12 @@ impl Watch for Silent {
 
 fn order(vice: &str, folder: PathBuf) -> Result<RunConfig, String> {
     Ok(RunConfig {
-        program: std::env::current_exe().map_err(|error| error.to_string())?,
-        topology: "1".parse()?,
         workloads: vec!["register".to_owned(), "set".to_owned()],
         nemesis: vec!["kill".to_owned(), "pause".to_owned()],
-        plan: None,
-        hands: 1,
         seconds: 12,
-        seed: 5,
-        folder,
-        rate: 300.0,
         deadline: Duration::from_secs(2),
-        storage: String::new(),
-        stanzas: String::new(),
         env: vec![("TOY_VICE".to_owned(), vice.to_owned())],
-        burn: 0,
-        is_captured: false,
+        ..RunConfig::new(std::env::current_exe().map_err(|error| error.to_string())?, "1".parse()?, 5, folder)
     })
 }
 

@@ -10,7 +10,7 @@ mod table;
 
 use std::path::PathBuf;
 use std::process::{ExitCode, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use clap::Args;
 
@@ -122,25 +122,16 @@ impl Grid {
         let cells = cells::batches(&ready.cells, self.batch)[number - 1];
         let plan = plan::plan(cells, &ready.meanwhile, &ready.topology, rng.fork("plan"));
         let seconds = plan.hands[0].last().map_or(0, |act| (act.at_ms + act.for_ms) / 1000 + 1);
+        // Each batch has another seed for its clients.
+        let seed = rng.fork("run").below(1_000_000_000);
         let config = RunConfig {
-            program: self.program.find()?,
-            folder: self.folder(number),
-            topology: ready.topology.clone(),
             workloads: self.workload.clone(),
-            nemesis: Vec::new(),
             plan: Some(plan),
-            hands: 1,
             seconds,
-            // Each batch has another seed for its clients.
-            seed: rng.fork("run").below(1_000_000_000),
             rate: self.rate,
-            deadline: Duration::from_secs(5),
             // Causes snapshots and purges, which have failpoints too.
             storage: "  snapshot_threshold = 100\n  trailing_logs = 10\n".to_owned(),
-            stanzas: String::new(),
-            env: Vec::new(),
-            burn: 0,
-            is_captured: false,
+            ..RunConfig::new(self.program.find()?, ready.topology.clone(), seed, self.folder(number))
         };
         execute(&config).map(|verdict| conclude(&verdict))
     }

@@ -1,5 +1,4 @@
-// Preloaded into a node: subtracts the duration of its pauses from its monotonic clocks, as a hypervisor does for a paused guest.
-// The file STOPPED_CLOCK_FILE holds that duration in nanoseconds. It changes only while the process is stopped.
+// Preloaded into a node: stops its monotonic clocks, shifts its wall clock, and delays its syncs. The file PRELOAD_FILE has the settings.
 
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -15,18 +14,19 @@
 
 #define NANOS 1000000000
 
-static const volatile int64_t *paused;
+// In nanoseconds. `paused` changes only while the process is stopped.
+static const volatile struct { int64_t paused, wall_offset, sync_delay; } *settings;
 
 __attribute__((constructor)) static void map_file(void) {
-    const char *path = getenv("STOPPED_CLOCK_FILE");
+    const char *path = getenv("PRELOAD_FILE");
     int file = path ? open(path, O_RDONLY | O_CLOEXEC) : -1;
-    void *mapped = mmap(NULL, sizeof *paused, PROT_READ, MAP_SHARED, file, 0);
+    void *mapped = mmap(NULL, sizeof *settings, PROT_READ, MAP_SHARED, file, 0);
     if (mapped == MAP_FAILED) abort();
-    paused = mapped;
+    settings = mapped;
     close(file);
 }
 
-static int64_t paused_nanos(void) { return paused ? *paused : 0; }
+static int64_t paused_nanos(void) { return settings ? settings->paused : 0; }
 
 static struct timespec shifted(struct timespec time, int64_t by) {
     int64_t nanos = time.tv_nsec + by % NANOS + NANOS;
@@ -43,8 +43,18 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
         if (real(clock, time) != 0) return -1;
     } while (before != paused_nanos());
     if (clock == CLOCK_MONOTONIC || clock == CLOCK_MONOTONIC_COARSE || clock == CLOCK_BOOTTIME) *time = shifted(*time, -before);
+    if (settings && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE)) *time = shifted(*time, settings->wall_offset);
     return 0;
 }
+
+static int sync_slowly(long call, int file) {
+    if (settings && settings->sync_delay) usleep(settings->sync_delay / 1000);
+    return syscall(call, file);
+}
+
+int fsync(int file) { return sync_slowly(SYS_fsync, file); }
+
+int fdatasync(int file) { return sync_slowly(SYS_fdatasync, file); }
 
 // Rust's standard library waits with absolute deadlines, which the kernel compares with the clock that was not stopped.
 long syscall(long number, ...) {

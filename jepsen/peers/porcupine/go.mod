@@ -1,5 +1,0 @@
-module coffer/jepsen/peers/porcupine
-
-go 1.16
-
-require github.com/anishathalye/porcupine v1.3.0
