@@ -13,6 +13,9 @@ pub const FAILOVER_VOTERS_MIN: usize = 3;
 /// files.
 pub const DISK_RESERVE_BYTES: u64 = 128 * 1024 * 1024;
 
+/// The smallest data disk that has this reserve, in bytes.
+pub const DISK_BYTES_MIN: u64 = 4 * DISK_RESERVE_BYTES;
+
 /// Longest API path, in bytes. Longer names do not fit a log line, and every name becomes part of a key.
 pub const API_PATH_BYTES_MAX: usize = 4096;
 
@@ -116,6 +119,12 @@ pub const JOIN_REMOVE_MAX: Duration = Duration::from_secs(10);
 
 /// How long a leader retries to add a node while other membership changes are running.
 pub const JOIN_ADD_MAX: Duration = Duration::from_secs(120);
+
+/// A step of the wall clock of this size or more is a jump.
+pub const CLOCK_JUMP_MIN: Duration = Duration::from_secs(10);
+
+/// How long nothing expires after a jump of the wall clock, unless the clock returns.
+pub const CLOCK_JUMP_HOLD: Duration = Duration::from_secs(300);
 
 /// How long a service of the active node may take to start or stop, so that one that hangs doesn't block the cluster.
 pub const START_TIMEOUT: Duration = Duration::from_secs(30);

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tonic::{Code, Status};
 
 use super::call_stream::CallStream;
@@ -153,11 +154,29 @@ impl Transport for RaftTransport {
     async fn snapshot(&self, _to: NodeId, member: &Member, head: Bytes, folder: PathBuf) -> Result<Bytes, TransportError> {
         let mut client = self.client(member, ConnectionLane::Bulk).await?;
         let (parts, failure) = snapshot::send(head, folder);
-        let response = client.snapshot(parts).await;
+        let progress = Arc::new(Notify::new());
+        let sending = progress.clone();
+        let sent = client.snapshot(parts.inspect(move |_| sending.notify_one()));
+        let response = unless_silent(sent, &progress, SNAPSHOT_SILENCE_MAX).await;
+        let response = response.ok_or_else(|| TransportError::Broken(SNAPSHOT_SILENT.to_owned()))?;
         if let Some(why) = failure.take() {
             return Err(TransportError::Broken(why));
         }
         Ok(response.map_err(failed)?.into_inner().message)
+    }
+}
+
+/// Longest time in which no part of a snapshot is accepted. It also covers the installation after the last part.
+const SNAPSHOT_SILENCE_MAX: Duration = Duration::from_secs(600);
+const SNAPSHOT_SILENT: &str = "the node has accepted no part of the snapshot for ten minutes";
+
+/// Runs `transfer` for as long as it reports `progress`.
+async fn unless_silent<T>(transfer: impl Future<Output = T>, progress: &Notify, limit: Duration) -> Option<T> {
+    let silence = async { while tokio::time::timeout(limit, progress.notified()).await.is_ok() {} };
+    tokio::select! {
+        biased;
+        result = transfer => Some(result),
+        () = silence => None,
     }
 }
 
@@ -182,5 +201,23 @@ fn failed(status: Status) -> TransportError {
     match Failure::of(&status) {
         Failure::NotSent(why) | Failure::Answered(Code::Unavailable, why) => TransportError::Unreachable(why),
         failure => TransportError::Broken(failure.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_transfer_ends_by_its_silence_and_not_by_its_length() {
+        let (progress, limit) = (Notify::new(), Duration::from_millis(50));
+        let transfer = async {
+            for _ in 0..20 {
+                progress.notify_one();
+                tokio::time::sleep(limit / 5).await;
+            }
+        };
+        assert_eq!(unless_silent(transfer, &progress, limit).await, Some(()));
+        assert_eq!(unless_silent(std::future::pending::<()>(), &progress, limit).await, None);
     }
 }

@@ -10,9 +10,6 @@ use super::{RaftConfig, StartError};
 /// has few clients, and must reach that state too.
 pub const LOAD_ENTRIES: usize = if cfg!(feature = "sim") { 2 } else { 8 };
 
-/// Timeout of a snapshot transfer with its installation: a snapshot may have many gigabytes.
-const INSTALL_SNAPSHOT_MS: u64 = 10 * 60 * 1000;
-
 /// openraft's configuration for `options`.
 ///
 /// # Errors
@@ -30,8 +27,6 @@ pub fn config(options: &RaftConfig) -> Result<Config, StartError> {
         election_timeout_min: millis(options.election_timeout.0),
         // Also the length of the leader lease, during which it serves reads alone.
         election_timeout_max: millis(options.election_timeout.1),
-        // Covers transfer and installation. With the default of 200 ms, large snapshots would be retried indefinitely.
-        install_snapshot_timeout: INSTALL_SNAPSHOT_MS,
         // `compaction` takes snapshots: it counts bytes as well as entries, and staggers the nodes.
         snapshot_policy: SnapshotPolicy::Never,
         // `compaction` purges entries: only those that are durable in the state, with a margin for slow followers.
@@ -62,7 +57,6 @@ mod tests {
         assert_eq!(config.enable_pre_vote, Some(true));
         assert_eq!(config.snapshot_policy, SnapshotPolicy::Never);
         assert_eq!(config.max_in_snapshot_log_to_keep, u64::MAX);
-        assert!(config.install_snapshot_timeout >= 60_000);
         assert_eq!(config.api_batch_linger_ms, Some(0));
     }
 }

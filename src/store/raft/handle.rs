@@ -162,7 +162,7 @@ impl Drop for Raft {
 #[async_trait]
 impl Consensus for Raft {
     async fn propose_in(&self, term: Option<Term>, command: &Command) -> Result<ApplyOutcome, CommitError> {
-        self.log.space.check()?;
+        self.log.space.check(command)?;
         let bytes = encode_command(command);
         let len = bytes.len();
         if len > BATCH_BYTES_MAX + ENTRY_OVERHEAD_BYTES_MAX {

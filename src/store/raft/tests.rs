@@ -127,6 +127,16 @@ async fn a_group_works_if_round_trips_exceed_the_heartbeat_interval() {
     group.nodes[leader].raft().read_barrier().await.unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_is_elected_just_below_the_longest_round_trip() {
+    let mut group = Group::of_three(StateLocation::Memory, |_| {}).await;
+    let old = group.leader(None).await;
+    // The limit is five sixths of the shortest election timeout.
+    group.wires.lock().all_take = Duration::from_millis(240);
+    group.crash(old).await;
+    assert_ne!(group.leader(Some(old)).await, old);
+}
+
 /// Happens when a leader's disk hangs while the others commit, and its process stops after flushing the state.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_state_is_ahead_of_its_log_takes_a_snapshot_at_startup() {

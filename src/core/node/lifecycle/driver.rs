@@ -28,6 +28,7 @@ use coffer_types::limits::{START_TIMEOUT, STEP_DOWN_COOLDOWN};
 const SETTLED: Duration = Duration::from_secs(10);
 /// How long a node that shuts down waits until another one leads.
 const HAND_OVER_MAX: Duration = Duration::from_secs(5);
+const CONFIRM_ATTEMPTS: u32 = 4;
 
 /// Lifecycle of one node.
 pub struct Lifecycle {
@@ -337,15 +338,25 @@ impl Driver {
     }
 }
 
+/// The first attempts of a new leader may time out while its connections to distant nodes open.
+async fn confirm_leadership(raft: &coffer_raft::ConsensusHandle) -> bool {
+    for _ in 0..CONFIRM_ATTEMPTS {
+        if raft.read_barrier().await.is_ok() {
+            return true;
+        }
+    }
+    false
+}
+
 /// Starts all of `parts`, or none.
 async fn start(lifecycle: Arc<Lifecycle>, parts: Arc<[Arc<dyn ActiveNodeService>]>, cut: CancellationToken) -> Event {
     let ctx = &lifecycle.ctx;
     let is_dr_secondary = ctx.store.dr_role().is_secondary();
     let fresh = tokio::select! {
         () = cut.cancelled() => return Event::NotStarted,
-        fresh = timeout(START_TIMEOUT, ctx.raft.read_barrier()) => fresh,
+        fresh = timeout(START_TIMEOUT, confirm_leadership(&ctx.raft)) => fresh,
     };
-    if !matches!(fresh, Ok(Ok(()))) {
+    if fresh != Ok(true) {
         tracing::warn!("this node leads, but a quorum did not confirm it in time");
         return Event::NotStarted;
     }

@@ -4,6 +4,8 @@
 //! margin, so that a follower that was away receives entries and not a whole snapshot. Entries that a slow follower needs next are kept
 //! too, up to a limit. Otherwise the log would have moved on whenever that follower has installed a snapshot, and it would receive
 //! snapshots indefinitely.
+//!
+//! All sizes are limited by that of the disk. A node that is short of space keeps no entries behind its snapshot.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -53,8 +55,10 @@ impl Compaction {
                 (index_of(now.last_applied), index_of(now.snapshot))
             };
             let bytes = self.log.counts.bytes.load(Ordering::Relaxed);
-            let is_due = applied >= snapshot.saturating_add(entries_max) || bytes - bytes_at_last >= self.options.snapshot_bytes;
-            if !is_due || applied == snapshot {
+            let is_due =
+                applied >= snapshot.saturating_add(entries_max) || bytes - bytes_at_last >= self.log.space.fit(self.options.snapshot_bytes);
+            let can_free_space = self.log.space.is_low() && self.log.purge_point(u64::MAX, self.log.space.segment_bytes()).is_some();
+            if !can_free_space && (!is_due || applied == snapshot) {
                 continue;
             }
             bytes_at_last = bytes;
@@ -92,7 +96,11 @@ impl Compaction {
 impl Compaction {
     /// Returns the highest index that can be purged: no follower needs it, or the limit is reached.
     fn purge_point(&self) -> Option<u64> {
+        if self.log.space.is_low() {
+            return self.log.purge_point(0, 0);
+        }
         let RaftConfig { log_keep_entries, log_keep_bytes, snapshot_entries, .. } = self.options;
+        let log_keep_bytes = self.log.space.fit(log_keep_bytes);
         let slowest = {
             let metrics = self.raft.metrics();
             let now = metrics.borrow_watched();

@@ -35,7 +35,7 @@ use super::types::{Entry, LogId, Types, Vote, index_of};
 use coffer_chaos::failpoint;
 use disk::{LogFileSystem, OpenMode, SyncMode};
 use entry::{entry_len, put_entry, put_log_id, put_log_id_opt, put_vote};
-use file::{EntryLocation, LogPosition, MarkFile, SEGMENT_BYTES, head_frame, kind, put_frame, segment_path};
+use file::{EntryLocation, LogPosition, MarkFile, head_frame, kind, put_frame, segment_path};
 use recovery::{Recovered, recover};
 use space::DiskSpace;
 use state::{IndexedEntry, LogReader, Shared, State};
@@ -226,7 +226,7 @@ impl LogStore {
 
     /// Begins another segment if the last one is full.
     fn roll(&mut self) -> io::Result<()> {
-        if self.end.at < SEGMENT_BYTES {
+        if self.end.at < self.control.space.segment_bytes() {
             return Ok(());
         }
         let head = {

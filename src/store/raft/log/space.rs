@@ -14,13 +14,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::disk::{DiskUsage, LogFileSystem};
+use super::file::SEGMENT_BYTES;
 use crate::CommitError;
 use crate::metrics;
 use coffer_pool::run_blocking;
-use coffer_types::limits::DISK_RESERVE_BYTES;
+use coffer_state_machine::{Batch, Command, Op};
+use coffer_types::limits::{DISK_BYTES_MIN, DISK_RESERVE_BYTES};
 
 /// Divisor of the disk size: on a small disk, a quarter is reserved.
 const RESERVE_PART: u64 = 4;
+/// Divisors of the disk size: for the entries between two snapshots, which is also the size of those kept behind one, and for a segment.
+/// With the entries for slow followers, the log takes less than a quarter of the disk.
+const LOG_PART: u64 = 16;
+const SEGMENT_PART: u64 = 64;
+const REMOVAL_BYTES_MAX: usize = 16 << 10;
 /// The log's writer measures as well, as the log grows.
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
 /// Delay before a write that found no space is tried again.
@@ -34,26 +41,48 @@ pub struct OutOfSpace;
 pub struct DiskSpace {
     disk: Arc<dyn LogFileSystem>,
     folder: PathBuf,
+    /// The size of the disk at the start.
+    total_bytes: u64,
     is_low: AtomicBool,
+    /// Half of the reserve is used up.
+    is_exhausted: AtomicBool,
     /// The state machine waits for space.
     is_state_waiting: AtomicBool,
     /// The node shuts down: nothing waits any more.
     is_closing: AtomicBool,
 }
 
+fn reserve(usage: DiskUsage) -> u64 {
+    DISK_RESERVE_BYTES.min(usage.total / RESERVE_PART)
+}
+
+/// Reports whether `command` deletes rows, and writes little more than a record of that.
+fn is_removal(command: &Command) -> bool {
+    let Command::Write(Batch { ops, .. }) = command else { return false };
+    let written: usize = ops.iter().filter_map(Op::value).map(|value| value.len()).sum();
+    written <= REMOVAL_BYTES_MAX && ops.iter().any(|op| op.value().is_none())
+}
+
 /// Reports whether writes are refused with this much space. To accept them again, the free space must exceed the reserve by a quarter.
 fn is_low(usage: DiskUsage, was_low: bool) -> bool {
-    let reserve = DISK_RESERVE_BYTES.min(usage.total / RESERVE_PART);
+    let reserve = reserve(usage);
     usage.free < if was_low { reserve + reserve / 4 } else { reserve }
 }
 
 impl DiskSpace {
     /// Measures the disk of `folder`.
     pub fn new(disk: Arc<dyn LogFileSystem>, folder: PathBuf) -> Self {
+        // Some file systems report no size.
+        let total_bytes = disk.usage(&folder).ok().map(|usage| usage.total).filter(|total| *total > 0).unwrap_or(u64::MAX);
+        if total_bytes < DISK_BYTES_MIN {
+            tracing::warn!(total_bytes, minimum_bytes = DISK_BYTES_MIN, folder = %folder.display(), "data disk is smaller than the minimum");
+        }
         let space = Self {
             disk,
+            total_bytes,
             folder,
             is_low: AtomicBool::new(false),
+            is_exhausted: AtomicBool::new(false),
             is_state_waiting: AtomicBool::new(false),
             is_closing: AtomicBool::new(false),
         };
@@ -62,24 +91,38 @@ impl DiskSpace {
         space
     }
 
+    /// Returns the size at which a segment of the log is closed. Only whole segments are deleted.
+    pub fn segment_bytes(&self) -> u64 {
+        SEGMENT_BYTES.min(self.total_bytes / SEGMENT_PART)
+    }
+
+    /// Lowers a limit of the log to what this disk allows.
+    pub fn fit(&self, bytes: u64) -> u64 {
+        bytes.min(self.total_bytes / LOG_PART)
+    }
+
     /// Reports whether writes are refused.
     pub fn is_low(&self) -> bool {
         self.is_low.load(Ordering::Relaxed)
     }
 
-    /// Refuses a write while space is low.
+    /// Refuses a write while space is low. Revocations and deletions may use half of the reserve.
     ///
     /// # Errors
     /// [`CommitError::DiskFull`].
-    pub fn check(&self) -> Result<(), CommitError> {
-        if self.is_low() { Err(CommitError::DiskFull) } else { Ok(()) }
+    pub fn check(&self, command: &Command) -> Result<(), CommitError> {
+        let is_refused = self.is_low() && (self.is_exhausted.load(Ordering::Relaxed) || self.is_state_waiting() || !is_removal(command));
+        if is_refused { Err(CommitError::DiskFull) } else { Ok(()) }
     }
 
     /// Measures the free space. A system call of microseconds on a local disk.
     pub fn measure(&self) {
         match self.disk.usage(&self.folder) {
-            // RocksDB accepts writes again some seconds after there is space.
-            Ok(usage) => self.set_low(is_low(usage, self.is_low()) || self.is_state_waiting(), usage.free),
+            Ok(usage) => {
+                self.is_exhausted.store(usage.free < reserve(usage) / 2, Ordering::Relaxed);
+                // RocksDB accepts writes again some seconds after there is space.
+                self.set_low(is_low(usage, self.is_low()) || self.is_state_waiting(), usage.free);
+            }
             Err(error) => tracing::debug!(%error, "failed to read the free space of the data disk"),
         }
     }
@@ -110,6 +153,7 @@ impl DiskSpace {
     /// A write of `what` found no space.
     pub fn report_full(&self, what: &'static str, error: &dyn Display) {
         tracing::debug!(%error, what, "write waits for free space");
+        self.is_exhausted.store(true, Ordering::Relaxed);
         self.set_low(true, 0);
     }
 

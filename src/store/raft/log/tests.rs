@@ -16,6 +16,7 @@ use super::downgrade_guard::raise_downgrade_guard;
 use super::file::{FRAME_HEAD, GUARD_FORMATS, GUARD_SEGMENT, kind, put_frame, unsupported_format};
 use super::hooked_disk::{DiskCall, hooked_disk};
 use super::*;
+use coffer_state_machine::{Batch, Command};
 
 fn reopen(folder: &Path, applied: Option<LogId>) -> Result<LogStore, StartError> {
     let disk: Arc<dyn LogFileSystem> = Arc::new(SystemDisk);
@@ -327,12 +328,12 @@ async fn entries_wait_for_disk_space_and_none_is_lost() {
         while !space.is_low() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
-        assert!(matches!(space.check(), Err(CommitError::DiskFull)));
+        assert!(matches!(space.check(&Command::Write(Batch::default())), Err(CommitError::DiskFull)));
         assert!(futures::poll!(&mut flushed).is_pending());
         small.0.store(false, Ordering::SeqCst);
         flushed.await.unwrap().unwrap();
         space.measure();
-        space.check().unwrap();
+        space.check(&Command::Write(Batch::default())).unwrap();
     }
     // A node that is stopped while waiting has acknowledged nothing.
     small.0.store(true, Ordering::SeqCst);

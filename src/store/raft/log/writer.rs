@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::disk::{BLOCK, DiskFile, OpenMode, SyncMode};
-use super::file::{LogPosition, MarkFile, SEGMENT_BYTES, segment_path};
+use super::file::{LogPosition, MarkFile, segment_path};
 use super::space::{DiskSpace, OutOfSpace, RETRY_EVERY, is_out_of_space};
 use super::sync::LogSync;
 use crate::fatal::stop_process;
@@ -331,11 +331,11 @@ impl LogWriter {
     /// room. A segment is closed where it ends: no zeros are written there.
     fn make_room(&mut self) -> io::Result<()> {
         self.room = self.room.max(self.end.at);
-        if self.room >= (self.end.at + PREALLOCATED_BYTES).min(SEGMENT_BYTES) {
+        if self.room >= (self.end.at + PREALLOCATED_BYTES).min(self.space.segment_bytes()) {
             return Ok(());
         }
         self.space.measure();
-        let room = (self.end.at + 2 * PREALLOCATED_BYTES).next_multiple_of(BLOCK).min(SEGMENT_BYTES);
+        let room = (self.end.at + 2 * PREALLOCATED_BYTES).next_multiple_of(BLOCK).min(self.space.segment_bytes());
         match self.file.write_zeros(self.room..room) {
             Ok(()) => self.room = room,
             Err(error) if is_out_of_space(&error) => self.space.report_full("allocate space for the raft log", &error),

@@ -159,7 +159,8 @@ impl PeerNetwork {
     }
 
     async fn call(&self, action: RPCTypes, call: RaftRpc, message: Bytes, option: &RPCOption) -> Result<Bytes, RPCError<Types>> {
-        let ttl = option.soft_ttl();
+        // openraft's own limit is below the longest round trip that the settings allow. It accepts a late vote.
+        let ttl = option.hard_ttl() * 4;
         let member = self.member();
         let sent = self.network.transport.call(NodeId(self.target), &member, call, message);
         match timeout(ttl, sent).await {
@@ -313,10 +314,9 @@ impl RaftNetworkV2<Types> for PeerNetwork {
         vote: Vote,
         snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let began = Instant::now();
-        let ttl = option.soft_ttl();
         let head = encode(&SnapshotHead { vote, meta: snapshot.meta });
         let folder = match &snapshot.snapshot {
             SnapshotFiles::StoredSnapshot(shelved) => shelved.state(),
@@ -329,11 +329,8 @@ impl RaftNetworkV2<Types> for PeerNetwork {
         };
         let response = tokio::select! {
             closed = cancel => return Err(StreamingError::Closed(closed)),
-            response = timeout(ttl, sent) => response,
-        };
-        let response = match response {
-            Ok(response) => response.map_err(|error| self.failed(RPCTypes::InstallSnapshot, ttl, &error))?,
-            Err(_) => return Err(StreamingError::Timeout(self.timed_out(RPCTypes::InstallSnapshot, ttl))),
+            // The transport limits silence. A limit of the whole transfer would keep a large state from ever arriving.
+            response = sent => response.map_err(|error| self.failed(RPCTypes::InstallSnapshot, began.elapsed(), &error))?,
         };
         self.metrics.snapshot_sent(began.elapsed());
         decode(&response).map_err(|error| StreamingError::Unreachable(Unreachable::from_string(error)))

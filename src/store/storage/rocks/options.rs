@@ -73,6 +73,8 @@ pub(super) fn stagger(options: &RocksOptions) -> usize {
 pub(super) fn family(family: Family, options: &RocksOptions, cache: &Cache, stagger: usize) -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
+    // Nodes of two releases send each other these files as snapshots, so a later default of RocksDB must not apply.
+    blocks.set_format_version(7);
     // Bloom filters avoid searches for most missing keys, such as new paths and revoked tokens. The other families are read by range.
     let has_filters = !matches!(family, Family::Tree | Family::PageIndex | Family::Wal);
     if has_filters {

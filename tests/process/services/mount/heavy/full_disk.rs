@@ -57,6 +57,37 @@ impl<'a> Writers<'a> {
 }
 
 #[test]
+fn the_log_of_one_overwritten_secret_does_not_fill_a_small_disk() {
+    let folder = tempfile::tempdir().unwrap();
+    let _disk = SmallDisk::mount(&folder.path().join("small-0"), 200);
+    let cluster = Cluster::start(folder.path(), "small", 1);
+    let (node, secret) = (&cluster.nodes[0], json!({ "v": "x".repeat(200 * 1024) }));
+    node.put_ok("sys/mounts/secret", &cluster.root, &json!({"type": "kv"}));
+    for _ in 0..1500 {
+        wait_until("the write is accepted", TIMEOUT, || matches!(node.put("secret/one", &cluster.root, &secret), Some((204, _))));
+    }
+    assert!(std::fs::read_to_string(node.log_path()).unwrap().contains("data disk is smaller than the minimum"));
+}
+
+#[test]
+fn a_token_is_revoked_and_a_secret_deleted_while_other_writes_are_refused() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = SmallDisk::mount(&folder.path().join("low-0"), 512);
+    let cluster = Cluster::start(folder.path(), "low", 1);
+    let (node, root) = (&cluster.nodes[0], &cluster.root);
+    node.put_ok("sys/mounts/secret", root, &json!({"type": "kv"}));
+    node.put_ok("secret/old", root, &json!({"v": "x"}));
+    let token = node.put_ok("auth/token/create", root, &json!({"policies": ["default"], "ttl": "1h"}))["auth"]["client_token"].clone();
+
+    disk.fill(100);
+    wait_until("writes are refused", TIMEOUT, || matches!(node.put("secret/new", root, &json!({"v": "x"})), Some((503, _))));
+    node.put_ok("auth/token/revoke", root, &json!({ "token": token }));
+    assert!(matches!(node.get("auth/token/lookup-self", token.as_str().unwrap()), Some((403, _))));
+    assert!(matches!(node.call("DELETE", "secret/old", root, None), Some((204, _))));
+    assert_eq!(node.metric("coffer_disk_full"), Some(1.0));
+}
+
+#[test]
 fn writes_fail_and_reads_succeed_on_a_full_disk_until_it_has_space() {
     let folder = tempfile::tempdir().unwrap();
     let disk = SmallDisk::mount(&folder.path().join("full-0"), 512);
