@@ -231,13 +231,19 @@ impl Failover<'_> {
         let mut best_at = Instant::now();
         while best_at.elapsed() < PATIENCE {
             match receiver.recv_timeout(POLL_INTERVAL) {
-                Ok(outcome) => return outcome.inspect(|response| self.sites.session.observe(&site.address, response)),
+                Ok(outcome) => return outcome.inspect(|response| self.observe(site, response)),
                 Err(RecvTimeoutError::Timeout) if self.has_healthier_than(site) => {}
                 Err(RecvTimeoutError::Timeout) => best_at = Instant::now(),
                 Err(RecvTimeoutError::Disconnected) => break,
             }
         }
         Err(CallError::Unreachable(format!("{} has failed, and the outcome of the request is not known", site.address)))
+    }
+
+    fn observe(&self, site: &Site, response: &ProxiedResponse) {
+        // A secondary that is behind acknowledges a forwarded write before it has that write itself.
+        let lacks_write = self.request.method != "GET" && mentions(response, "this client may encounter stale reads");
+        self.sites.session.observe((!lacks_write).then_some(&site.address), response);
     }
 
     fn has_healthier_than(&self, site: &Arc<Site>) -> bool {

@@ -59,6 +59,10 @@ impl Sites {
 
     /// Returns the first of the healthiest `candidates` that belong to the set; `None` if all are down.
     fn best_of(&self, client: &Client, candidates: &[Arc<Site>]) -> Option<Arc<Site>> {
+        // In parallel, so that silent machines cost one probe's timeout together.
+        if candidates.first().is_some_and(|first| !first.is_ready_soon(client)) {
+            candidates.iter().for_each(|site| site.prefetch(client));
+        }
         let best = |least| candidates.iter().find(|site| site.health(client) >= least && !self.is_foreign(client, site));
         [Health::Ready, Health::CutOff].into_iter().find_map(best).cloned()
     }

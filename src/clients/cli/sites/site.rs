@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use serde_json::Value;
 
 use crate::{Client, ProxiedResponse};
@@ -13,6 +13,8 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Age of the last result at which a request waits for the next one.
 const RESULT_AGE_MAX: Duration = Duration::from_secs(5);
+/// Time for the probe of the preferred site, before the others are probed too.
+const HEDGE_DELAY: Duration = Duration::from_millis(250);
 /// Limit of what a site reports.
 const FAILOVER_TIME_MAX: Duration = Duration::from_secs(900);
 
@@ -51,6 +53,12 @@ impl ProbeState {
     fn is_older_than(&self, age: Duration) -> bool {
         self.probed_at.is_none_or(|probed_at| probed_at.elapsed() > age)
     }
+
+    /// Reports whether a request waits for the probe in flight. It never waits for a site that was down, whose machines may be silent.
+    fn is_awaited(&self) -> bool {
+        let was_down = self.probed_at.is_some() && self.health == Health::Down;
+        self.is_probing && self.is_older_than(RESULT_AGE_MAX) && !was_down
+    }
 }
 
 #[derive(Debug)]
@@ -69,14 +77,33 @@ impl Site {
 
     /// Returns a recent result, and refreshes it in the background.
     pub(super) fn health(self: &Arc<Self>, client: &Client) -> Health {
+        let mut state = self.refresh(client);
+        self.probed.wait_while(&mut state, |state| state.is_awaited());
+        state.health
+    }
+
+    /// Reports whether the site is known to be ready within a moment.
+    pub(super) fn is_ready_soon(self: &Arc<Self>, client: &Client) -> bool {
+        let mut state = self.refresh(client);
+        self.probed.wait_while_for(&mut state, |state| state.is_awaited(), HEDGE_DELAY);
+        state.health == Health::Ready && !state.is_awaited()
+    }
+
+    /// Starts a probe if a request would otherwise have to start one, and wait for it.
+    pub(super) fn prefetch(self: &Arc<Self>, client: &Client) {
+        if self.state.lock().is_older_than(RESULT_AGE_MAX) {
+            drop(self.refresh(client));
+        }
+    }
+
+    fn refresh(self: &Arc<Self>, client: &Client) -> MutexGuard<'_, ProbeState> {
         let mut state = self.state.lock();
         if state.is_older_than(PROBE_INTERVAL) && !state.is_probing {
             let (site, client) = (self.clone(), client.at_site(self));
             state.is_probing =
                 std::thread::Builder::new().spawn(move || site.record(client.probe("sys/ready/portable", PROBE_TIMEOUT))).is_ok();
         }
-        self.probed.wait_while(&mut state, |state| state.is_probing && state.is_older_than(RESULT_AGE_MAX));
-        state.health
+        state
     }
 
     /// Makes the next call of [`Self::health`] wait for a probe.
@@ -118,5 +145,20 @@ impl Site {
         let failover_time = body["failover_seconds"].as_u64().map_or(state.failover_time, Duration::from_secs).min(FAILOVER_TIME_MAX);
         *state = ProbeState { health, probed_at: Some(Instant::now()), is_probing: false, checks_repetitions, membership, failover_time };
         self.probed.notify_all();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_waits_for_no_probe_of_a_site_that_was_down() {
+        let long_ago = Instant::now().checked_sub(RESULT_AGE_MAX * 2);
+        let is_awaited = |health, probed_at| ProbeState { health, probed_at, is_probing: true, ..ProbeState::default() }.is_awaited();
+        assert!(!is_awaited(Health::Down, long_ago));
+        assert!(is_awaited(Health::Down, None), "the first probe");
+        assert!(is_awaited(Health::Ready, long_ago));
+        assert!(!is_awaited(Health::Ready, Some(Instant::now())));
     }
 }
