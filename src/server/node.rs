@@ -29,6 +29,8 @@ use coffer_http::{Api, BoundListener, Limits, Redaction, TlsFiles, TlsIdentity};
 use coffer_raft::Consensus;
 use coffer_shipping::RetentionPolicy;
 use coffer_storage::{RocksStore, StateStore};
+use coffer_telemetry::FileSystemUsage;
+use coffer_types::limits::WAL_KEEP_BYTES_DEFAULT;
 use coffer_types::{Clock, NodeId, SystemClock};
 
 /// File in the data folder for audit records of operators if no audit device works.
@@ -103,13 +105,14 @@ impl Node {
         // Dev mode removes the folder, so its data needs no fsync.
         let kept = (dev_kv.is_none() || config.replication.kept_snapshots_path.is_some()).then(|| kept_snapshots(config, folder.path()));
         let silence = core::node::drill::Silence::default();
+        let clock = super::clock::WatchedClock::new();
         let deps = NodeDeps {
             store: store.clone(),
             raft: options,
             transport: Arc::new(cluster::RaftTransport::new(dialer.clone())),
             site_dialer: Arc::new(cluster::GrpcDialer { silence: silence.clone() }),
             upstream,
-            clock: Arc::new(SystemClock),
+            clock: clock.clone(),
             entropy: Arc::new(OsEntropy),
             connector: Arc::new(super::connector::Network::default()),
             me,
@@ -117,7 +120,10 @@ impl Node {
             join_client: Arc::new(HttpJoinClient { kubernetes: config.kubernetes.clone() }),
             primary_api: Arc::new(HttpPrimaryApi),
             objects: Arc::new(S3),
-            keep: RetentionPolicy { bytes: config.replication.keep_bytes, age: config.replication.keep },
+            keep: RetentionPolicy {
+                bytes: config.replication.keep_bytes.unwrap_or_else(|| default_wal_bytes(folder.path())),
+                age: config.replication.keep,
+            },
             options: core::CoreOptions {
                 kept_snapshots: kept.clone(),
                 silence: silence.clone(),
@@ -175,8 +181,9 @@ impl Node {
             health: core.health_reporter().clone(),
         };
         if let Some(kept) = kept {
-            lifecycle.spawn("kept snapshots", kept.tidy(Arc::new(SystemClock), lifecycle.stop_token()));
+            lifecycle.spawn("kept snapshots", kept.tidy(clock.clone(), lifecycle.stop_token()));
         }
+        lifecycle.spawn("clock", clock.watch(lifecycle.stop_token()));
         lifecycle.spawn("gauges", gauges.run(lifecycle.stop_token()));
         lifecycle.spawn("health", core.health_reporter().clone().monitor(core.lifecycle().follow_node_state(), lifecycle.stop_token()));
         lifecycle.spawn("drills", silence.follow(core.context().clone(), lifecycle.stop_token()));
@@ -274,6 +281,12 @@ async fn bind(config: &Config, tls: &[Option<Arc<TlsIdentity>>]) -> anyhow::Resu
         listeners.push(bound.with_proxy_protocol(listener.proxy_protocol.clone()).with_chroot_namespace(&listener.chroot_namespace));
     }
     Ok((listeners, socket_files))
+}
+
+/// Returns how many bytes of WAL records the disk of `folder` can keep. Some file systems report no size.
+fn default_wal_bytes(folder: &Path) -> u64 {
+    let disk = FileSystemUsage::read(folder).ok().filter(|disk| disk.total > 0);
+    disk.map_or(u64::MAX, |disk| disk.total / 8).min(WAL_KEEP_BYTES_DEFAULT)
 }
 
 fn kept_snapshots(config: &Config, data: &Path) -> core::snapshots::SafetySnapshotConfig {

@@ -54,7 +54,7 @@ const AUTOPILOT: Fields = Fields::Open(&[&[
     Field::new(
         "last_contact_threshold",
         FieldType::Duration,
-        "Maximum time without contact to the leader for a healthy node. Default: unchanged, initially 10s.",
+        "Maximum time without contact to the leader for a healthy node, and for catching up. Default: unchanged, initially 10s.",
     ),
     Field::new(
         "dead_server_last_contact_threshold",

@@ -32,6 +32,9 @@ pub trait DurabilityGate: Send + Sync + 'static {
     /// Reports whether an automatic failover may have done so, because this primary has no lease.
     fn lacks_primary_lease(&self, scope: Scope) -> bool;
 
+    /// Reports whether a majority of the voters has another time than this node.
+    fn has_wrong_clock(&self) -> bool;
+
     /// Waits briefly until a secondary has all committed rows of `scope`, at any level. True if none has followed this primary.
     async fn is_replicated(&self, scope: Scope) -> bool;
 

@@ -49,7 +49,9 @@ impl SafetySnapshotConfig {
                 _ = tick.tick() => {}
             }
             let (keep, now) = (self.clone(), clock.now());
-            let _ = run_blocking(move || keep.remove_old(now)).await;
+            if clock.since_jump().is_none() {
+                let _ = run_blocking(move || keep.remove_old(now)).await;
+            }
         }
     }
 

@@ -54,6 +54,11 @@ impl Timestamp {
 pub trait Clock: Send + Sync + 'static {
     /// The time now.
     fn now(&self) -> Timestamp;
+
+    /// The time since this clock has jumped, unless it has jumped back. `None` for a clock that isn't watched.
+    fn since_jump(&self) -> Option<Duration> {
+        None
+    }
 }
 
 /// The system's clock.

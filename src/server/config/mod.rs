@@ -63,8 +63,8 @@ const UNPARSED: &[&str] = &["audit", "initialize"];
 /// Stanza `replication`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replication {
-    /// Maximum size of retained WAL records, in bytes.
-    pub keep_bytes: u64,
+    /// Maximum size of retained WAL records, in bytes. The default depends on the disk.
+    pub keep_bytes: Option<u64>,
     /// Maximum age of retained WAL records.
     pub keep: Duration,
     /// Timeout of a secondary for receiving its own forwarded write.
@@ -81,9 +81,9 @@ pub struct Replication {
 
 impl Default for Replication {
     fn default() -> Self {
-        use coffer_types::limits::{WAL_KEEP_BYTES_DEFAULT, WAL_KEEP_DEFAULT, WAL_WAIT_DEFAULT};
+        use coffer_types::limits::{WAL_KEEP_DEFAULT, WAL_WAIT_DEFAULT};
         Self {
-            keep_bytes: WAL_KEEP_BYTES_DEFAULT,
+            keep_bytes: None,
             keep: WAL_KEEP_DEFAULT,
             wal_wait: WAL_WAIT_DEFAULT,
             after_outage: OutageReturnConfig::default(),

@@ -148,7 +148,7 @@ fn telemetry(config: &mut Config, file: &str, block: &Stanza) -> Result<(), Conf
 
 fn replication(config: &mut Config, file: &str, block: &Stanza) -> Result<(), ConfigError> {
     let mut fields = StanzaReader::of(file, block);
-    put(&mut config.replication.keep_bytes, fields.bytes("logshipper_buffer_size")?);
+    set(&mut config.replication.keep_bytes, fields.bytes("logshipper_buffer_size")?);
     put(&mut config.replication.keep, fields.ttl("keep")?.map(|ttl| ttl.duration()));
     put(&mut config.replication.wal_wait, fields.ttl("best_effort_wal_wait_duration")?.map(|ttl| ttl.duration()));
     let after_outage = &mut config.replication.after_outage;
@@ -330,7 +330,7 @@ frobnicate = 1
         let storage = config.storage.unwrap();
         assert_eq!(storage.node_id.as_deref(), Some("from-env"), "the environment wins");
         assert!(storage.retry_join.len() == 2 && storage.joins_without_vote);
-        assert_eq!(config.replication.keep_bytes, 500_000_000);
+        assert_eq!(config.replication.keep_bytes, Some(500_000_000));
         let after_outage = coffer_core::set::OutageReturnConfig { wait: Duration::from_secs(5), writes_after_timeout: false };
         assert_eq!(config.replication.after_outage, after_outage);
         let snapshot_settings = (config.replication.kept_snapshots_path, config.replication.kept_snapshots_max_age);

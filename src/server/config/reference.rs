@@ -340,7 +340,11 @@ pub const STANZAS: &[StanzaKeys] = &[
         title: "replication",
         help: "",
         keys: &[
-            key("logshipper_buffer_size", "1GiB", "WAL retention: maximum size of the records that are kept for unreachable secondaries"),
+            key(
+                "logshipper_buffer_size",
+                "",
+                "WAL retention: maximum size of the records that are kept for unreachable secondaries. Default: 1 GiB, but at most an eighth of the data disk",
+            ),
             key("keep", "72h", "WAL retention: maximum age of these records"),
             key("best_effort_wal_wait_duration", "2s", "How long a write that a secondary forwards waits until the secondary has it"),
             key("outage_wait", "10s", "How long a primary that returns after an outage waits for its secondaries"),

@@ -1,6 +1,7 @@
 //! Failure detector: each voter probes all voters. The primary has failed once a majority suspects it, so one broken link causes no
 //! failover. A wrong result costs availability, never a confirmed write.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hasher};
 use std::time::Duration;
@@ -10,12 +11,18 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::{GroupState, SecondaryKind, Types, VoterId};
-use coffer_rules::Rehearsal;
+use coffer_rules::{Measurements, Outlook, Rehearsal, VoterReport, is_outvoted};
 
 /// After a pause of this process, the probe in flight fails although the primary may work.
 const MISSES_MIN: u32 = 2;
 /// Time that an elected site has for its promotion, before the next candidate is elected.
 const PROMOTION_TIME_MIN: Duration = Duration::from_secs(4);
+/// Commits that one vote or entry waits for: at the sender, at the recipient, and the one that applies it.
+const COMMITS_PER_VOTE: u32 = 3;
+/// Votes and entries that take as long as a promotion.
+const VOTES_PER_PROMOTION: u32 = 5;
+/// Times are reported in these steps, so that a status rarely changes.
+const TIME_STEP_MS: u128 = 50;
 
 /// Of two candidates, the greater one runs first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -61,6 +68,8 @@ pub(crate) struct VoterStatus {
     pub log_end: Option<LogIdOf<Types>>,
     #[serde(default)]
     pub rehearsal: Rehearsal,
+    #[serde(default)]
+    pub measurements: Measurements,
 }
 
 impl VoterStatus {
@@ -82,18 +91,27 @@ pub(crate) struct Detector {
     primary_seen_at: Instant,
     misses: u32,
     pub rehearsal: Rehearsal,
+    /// The host's part of this voter's measurements.
+    pub measured: Measurements,
+    /// The durations of each voter's last probes.
+    round_trips: BTreeMap<VoterId, [Duration; 3]>,
+    /// The voters whose last probe had another time than this voter.
+    pub other_clocks: BTreeSet<VoterId>,
     vacant_since: Option<Instant>,
     failed_over_at: Option<Instant>,
 }
 
 impl Detector {
     pub fn new(timeout: Duration, state: GroupState) -> Self {
-        let (voters, responses) = Default::default();
+        let (voters, responses, measured, round_trips, other_clocks) = Default::default();
         Self {
             timeout,
             state,
             voters,
             responses,
+            measured,
+            round_trips,
+            other_clocks,
             primary_seen_at: Instant::now(),
             misses: 0,
             rehearsal: Rehearsal::default(),
@@ -126,6 +144,9 @@ impl Detector {
         if let Some(status) = &status {
             self.observe(&status.state);
             self.align_cooldown(status);
+            let round_trips = self.round_trips.entry(id.to_owned()).or_default();
+            round_trips.rotate_right(1);
+            round_trips[0] = sent.elapsed();
         }
         if id == self.state.primary {
             let works = |status: &VoterStatus| status.has_quorum && matches!(status.report, SiteReport::Primary | SiteReport::Demoted);
@@ -160,7 +181,63 @@ impl Detector {
             committed,
             log_end: None,
             rehearsal: self.rehearsal.clone(),
+            measurements: self.measurements(),
         }
+    }
+
+    fn measurements(&self) -> Measurements {
+        let in_steps =
+            |time: Duration| Duration::from_millis((time.as_millis() / TIME_STEP_MS * TIME_STEP_MS).try_into().unwrap_or(u64::MAX));
+        // One probe may have waited for a connection or a processor.
+        let survivors = self.responding().filter(|(id, _)| **id != self.state.primary);
+        let round_trip = survivors.filter_map(|(id, _)| self.round_trips.get(id)?.iter().min().copied()).max().unwrap_or_default();
+        let silent = self.voters.iter().filter(|id| self.response_of(id).is_none());
+        Measurements {
+            commit_time: in_steps(self.measured.commit_time),
+            round_trip: in_steps(round_trip),
+            unreached: silent.chain(&self.measured.unreached).cloned().collect(),
+            other_clocks: &self.other_clocks & &self.voters,
+            catch_up: self.measured.catch_up.clone(),
+        }
+    }
+
+    fn responding(&self) -> impl Iterator<Item = (&VoterId, &VoterStatus)> {
+        self.voters.iter().filter_map(|id| Some((id, self.response_of(id)?)))
+    }
+
+    /// Returns the input of the rule of readiness.
+    pub fn outlook(&self, name_of: impl Fn(&VoterId) -> String) -> Outlook {
+        let report = |(id, status): (&VoterId, &VoterStatus)| {
+            (id.clone(), VoterReport { name: name_of(id), rehearsal: status.rehearsal.clone(), measurements: status.measurements.clone() })
+        };
+        let candidates = self.responding().map(|(id, _)| id).filter(|id| self.state.candidates.contains_key(*id));
+        let mut succession = Vec::from_iter(candidates.cloned());
+        succession.sort_by_key(|id| Reverse((self.preference(id), id.clone())));
+        Outlook {
+            state: self.state.clone(),
+            voters: self.voters.len(),
+            reports: self.responding().map(report).collect(),
+            succession,
+            timeout: self.timeout,
+            turn: self.turn(),
+        }
+    }
+
+    /// Reports whether a majority has another time than the voter `id`.
+    pub fn is_outvoted(&self, id: &str) -> bool {
+        let disagreements = || self.responding().map(|(id, status)| (id, &status.measurements.other_clocks));
+        disagreements().any(|(_, others)| others.contains(id)) && is_outvoted(id, self.voters.len(), &disagreements().collect())
+    }
+
+    /// The time of a vote at the slowest voter. A primary whose commits take longer than half the timeout leaves the group.
+    pub fn vote_time(&self) -> Duration {
+        let slowest = self.responding().map(|(_, status)| status.measurements.commit_time).max().unwrap_or_default();
+        slowest.min(self.timeout / 2) * COMMITS_PER_VOTE
+    }
+
+    /// The time that a candidate has before the next one runs.
+    fn turn(&self) -> Duration {
+        self.timeout.max(PROMOTION_TIME_MIN).max(self.vote_time() * VOTES_PER_PROMOTION)
     }
 
     /// A response expires before the others suspect this voter, so a primary that is cut off stops before it is replaced.
@@ -194,7 +271,7 @@ impl Detector {
             return true;
         }
         let precedes = |other: &&VoterId| elected == Some(other) || (self.preference(other), other.as_str()) > (Some(own), id);
-        let delay: Duration = self.state.candidates.keys().filter(precedes).map(|_| self.timeout.max(PROMOTION_TIME_MIN)).sum();
+        let delay: Duration = self.state.candidates.keys().filter(precedes).map(|_| self.turn()).sum();
         vacant_for >= delay
     }
 

@@ -1,8 +1,9 @@
-//! Keeps a voter out of Raft's elections in three cases that Raft doesn't cover.
+//! Keeps a voter out of Raft's elections in four cases that Raft doesn't cover.
 //!
 //! - Behind a firewall that rejects inbound connections, a leader keeps its followers, but receives none of their proposals.
 //! - A voter whose disks were rolled back may have lost a committed entry, and would elect a leader that lacks it.
 //! - Between regions, two pre-votes often cross on the way. Both would succeed, and split the vote.
+//! - With slow disks, a vote takes longer than the election timeout. Each election would replace the one before.
 
 use std::time::Duration;
 
@@ -27,6 +28,10 @@ pub(crate) struct ElectionGuard {
     round_trip_max: Duration,
     /// This voter's last pre-vote, and when it was sent.
     candidacy: Option<(Candidate, Instant)>,
+    /// How long the commits of a vote or an entry take at the slowest voter.
+    pub vote_time: Duration,
+    /// When this voter last sent or received a vote, an entry or a heartbeat.
+    progress_at: Instant,
 }
 
 /// Of two candidates, the greater one prevails.
@@ -45,6 +50,8 @@ impl ElectionGuard {
             committed: None,
             round_trip_max: failover_timeout / GroupConfig::ROUND_TRIPS_PER_TIMEOUT,
             candidacy: None,
+            vote_time: Duration::ZERO,
+            progress_at: Instant::now(),
         }
     }
 
@@ -62,6 +69,15 @@ impl ElectionGuard {
 
     pub fn record_pre_vote(&mut self, own: &VoteRequest<Types>) {
         self.candidacy = Some((candidate(own), Instant::now()));
+    }
+
+    pub fn record_progress(&mut self) {
+        self.progress_at = Instant::now();
+    }
+
+    /// Rejects this voter's own pre-vote while a candidate or a leader may still wait for commits.
+    pub fn check_back_off(&self) -> Result<(), &'static str> {
+        if self.progress_at.elapsed() < self.vote_time { Err("a vote or an entry may still be in progress") } else { Ok(()) }
     }
 
     /// Rejects the pre-vote of a lesser candidate that has crossed this voter's.
@@ -99,6 +115,15 @@ mod tests {
     use openraft::alias::VoteOf;
 
     use super::*;
+
+    #[test]
+    fn elections_wait_only_for_slow_votes() {
+        let mut guard = ElectionGuard::new(Duration::from_secs(5));
+        guard.record_progress();
+        assert_eq!(guard.check_back_off(), Ok(()));
+        guard.vote_time = Duration::from_secs(3600);
+        assert!(guard.check_back_off().is_err());
+    }
 
     #[test]
     fn of_two_crossing_pre_votes_exactly_one_passes() {

@@ -21,6 +21,9 @@ pub struct Envelope {
     /// Of a probe: the digest of the recipient's last status.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) known_status: Option<u64>,
+    /// Of a probe: the sender, and its wall clock in milliseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) clock: Option<(VoterId, u64)>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]

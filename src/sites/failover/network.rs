@@ -44,29 +44,47 @@ impl Network {
         Self { client, directory: Arc::new(Mutex::new(directory)), guard }
     }
 
+    /// `limit` is for sites that commit at once. It grows with the time of a vote.
     pub async fn send(&self, to: &VoterId, request: Request, limit: Duration) -> Result<Reply, String> {
-        self.deliver(to, request, None, limit).await
+        self.deliver(self.envelope(to, request), self.stretch(limit)).await
     }
 
-    /// Returns the status of a voter, which is transferred only if it differs from `known`.
-    pub async fn probe(&self, to: &VoterId, known: Option<VoterStatus>, limit: Duration) -> Result<VoterStatus, String> {
-        match (self.deliver(to, Request::Probe, known.as_ref().map(VoterStatus::digest), limit).await?, known) {
+    /// Adds the time for the commits of slow sites to `limit`.
+    pub fn stretch(&self, limit: Duration) -> Duration {
+        limit + self.guard.lock().vote_time * 2
+    }
+
+    /// Returns the status of a voter, which is transferred only if it differs from `known`. `clock` is this voter with its time.
+    pub async fn probe(
+        &self,
+        to: &VoterId,
+        known: Option<VoterStatus>,
+        clock: (VoterId, u64),
+        limit: Duration,
+    ) -> Result<VoterStatus, String> {
+        let probe =
+            Envelope { known_status: known.as_ref().map(VoterStatus::digest), clock: Some(clock), ..self.envelope(to, Request::Probe) };
+        match (self.deliver(probe, limit).await?, known) {
             (Reply::Status(status), _) => Ok(status),
             (Reply::Unchanged(failover_age), Some(known)) => Ok(VoterStatus { failover_age, ..known }),
             _ => Err("unexpected response".to_owned()),
         }
     }
 
-    async fn deliver(&self, to: &VoterId, request: Request, known_status: Option<u64>, limit: Duration) -> Result<Reply, String> {
-        let (addrs, identity, envelope) = {
+    fn envelope(&self, to: &VoterId, request: Request) -> Envelope {
+        let group = self.directory.lock().config.id.clone();
+        Envelope { group, to: to.clone(), request: Box::new(request), known_status: None, clock: None }
+    }
+
+    async fn deliver(&self, envelope: Envelope, limit: Duration) -> Result<Reply, String> {
+        let (addrs, identity) = {
             let directory = self.directory.lock();
             let voters = directory.all();
-            let recipient = voters.get(to).ok_or("its address is unknown")?;
+            let recipient = voters.get(&envelope.to).ok_or("its address is unknown")?;
             // A promoted DR secondary takes over the authority of the member that it replaces.
             let authorities = voters.values().filter(|voter| voter.member == recipient.member).map(|voter| &*voter.ca_pem);
             let identity = PeerCredentials { ca_pem: authorities.collect(), ..directory.identity.clone() };
-            let envelope = Envelope { group: directory.config.id.clone(), to: to.clone(), request: Box::new(request), known_status };
-            (Vec::from_iter(recipient.addrs.clone()), identity, envelope)
+            (Vec::from_iter(recipient.addrs.clone()), identity)
         };
         match *self.client.send(&addrs, &identity, &envelope, limit).await?.0 {
             Reply::Failed(reason) => Err(reason),
@@ -103,7 +121,10 @@ impl Peer {
             network.guard.lock().check_vote(vote.last_log_id)?;
         }
         if let Request::PreVote(vote) = &request {
+            network.guard.lock().check_back_off()?;
             network.guard.lock().record_pre_vote(vote);
+        } else {
+            network.guard.lock().record_progress();
         }
         network.send(target, request, limit).await
     }

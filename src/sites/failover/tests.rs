@@ -229,6 +229,10 @@ impl Host for HangingHost {
     fn report(&self) -> SiteReport {
         SiteReport::Ineligible
     }
+
+    fn now(&self) -> Timestamp {
+        Timestamp::default()
+    }
 }
 
 #[tokio::test]
@@ -244,7 +248,13 @@ async fn a_message_after_a_shutdown_that_abandoned_a_save_gets_an_error() {
     host.saving.notified().await;
     group.shutdown().await;
 
-    let envelope = Envelope { group: "group".to_owned(), to: id, request: Box::new(Request::Execute(Operation::Read)), known_status: None };
+    let envelope = Envelope {
+        group: "group".to_owned(),
+        to: id,
+        request: Box::new(Request::Execute(Operation::Read)),
+        known_status: None,
+        clock: None,
+    };
     assert!(matches!(*group.handle(&fingerprint, envelope).await.unwrap().0, Reply::Failed(_)));
 }
 
@@ -265,7 +275,8 @@ async fn a_status_is_transferred_only_if_it_has_changed() {
     register(&a, 1).await;
     let fingerprint = a.voters()[a.id()].fingerprints.first().unwrap().clone();
     let probe = async |known_status| {
-        let envelope = Envelope { group: "group".to_owned(), to: b.id().clone(), request: Box::new(Request::Probe), known_status };
+        let envelope =
+            Envelope { group: "group".to_owned(), to: b.id().clone(), request: Box::new(Request::Probe), known_status, clock: None };
         *b.handle(&fingerprint, envelope).await.unwrap().0
     };
     let digest = loop {

@@ -18,7 +18,7 @@ use crate::{Envelope, Group, GroupConfig, Host, Response, SiteReport, StoredGrou
 use coffer_crypto::Entropy;
 use coffer_crypto::cert::{AUTHORITY_LIFE, CertError, ClusterCa, PeerCredentials, PeerId};
 use coffer_crypto::entropy::random_uuid;
-use coffer_types::Timestamp;
+use coffer_types::{Clock, SystemClock, Timestamp};
 
 const NAME: &str = "witness";
 const TOKEN_BYTES_MAX: usize = 8 * 1024;
@@ -126,6 +126,10 @@ impl Host for WitnessHost {
 
     fn report(&self) -> SiteReport {
         SiteReport::Ineligible
+    }
+
+    fn now(&self) -> Timestamp {
+        SystemClock.now()
     }
 }
 

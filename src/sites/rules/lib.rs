@@ -15,6 +15,8 @@
 //!
 //! Not here: input and output (`core::set`), running the failover group (`coffer_failover`).
 
+mod catch_up;
+mod clocks;
 mod confirmation;
 mod delegation;
 mod election;
@@ -27,6 +29,8 @@ mod promotion;
 mod readiness;
 mod role;
 
+pub use catch_up::{CatchUpMeter, LogSample};
+pub use clocks::{CLOCK_TOLERANCE, is_outvoted};
 pub use confirmation::{Confirmation, Durability, LogState, Reliance};
 pub use delegation::{Delegation, Primacy};
 pub use election::{Candidates, Election, GroupState, Rank, Registrant, SecondaryKind, VoterId};
@@ -36,5 +40,5 @@ pub use permits::{Action, PermitError, SiteConditions, permits};
 pub use promotion::{
     Candidate, Fencing, MAY_LACK_CONFIRMED, Mandate, PromotionError, PromotionPlan, PromotionWarning, Survey, SyncStatus, plan_promotion,
 };
-pub use readiness::{NotReady, Probe, Rehearsal, check_readiness};
+pub use readiness::{Delay, Measurements, NotReady, Outlook, Rehearsal, VoterReport};
 pub use role::{RoleEvent, RoleRejection, transition};

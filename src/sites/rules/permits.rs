@@ -12,6 +12,8 @@ pub enum Action {
     CallExternal,
     /// The revocation of expired leases.
     ExpireLeases,
+    /// The removal of old entries of the history.
+    Prune,
     /// The periodic function of a built-in engine. Its external tasks need a permit of their own.
     RunPeriodic,
     /// The periodic function of a plugin, which calls external systems by itself.
@@ -37,6 +39,8 @@ pub struct SiteConditions {
     pub lacks_confirmation: bool,
     /// Whether the cluster is held after a move or a restore, because its source may still use the external systems.
     pub is_held: bool,
+    /// Whether the wall clock has jumped, or a majority of the voters has another time.
+    pub is_clock_in_doubt: bool,
 }
 
 /// The reason why a site may not act.
@@ -58,6 +62,8 @@ pub enum PermitError {
     NoConfirmation,
     #[error("this cluster is held after a move or a restore")]
     Held,
+    #[error("the clock of this node has jumped, or differs from those of the other sites")]
+    ClockInDoubt,
 }
 
 impl PermitError {
@@ -75,6 +81,7 @@ impl PermitError {
             Self::NoLease => conditions.lacks_primary_lease,
             Self::NoConfirmation => conditions.lacks_confirmation,
             Self::Held => conditions.is_held,
+            Self::ClockInDoubt => conditions.is_clock_in_doubt,
         }
     }
 }
@@ -84,15 +91,16 @@ impl PermitError {
 /// # Errors
 /// With the first reason against it. Those of the role come first.
 pub fn permits(conditions: &SiteConditions, action: Action) -> Result<(), PermitError> {
-    use PermitError::{Held, NoConfirmation, NoLease, ReadOnly, Replaced, Returning};
+    use PermitError::{ClockInDoubt, Held, NoConfirmation, NoLease, ReadOnly, Replaced, Returning};
     let obstacles: &[PermitError] = match action {
         Action::WriteAtOnce => &[ReadOnly, Returning],
         Action::CallExternal => &[Replaced, Returning],
-        Action::ExpireLeases => &[Replaced, Returning, NoLease],
-        Action::RunPeriodic => &[NoLease, NoConfirmation],
-        Action::RunPluginPeriodic => &[Replaced, Returning, NoLease, NoConfirmation, Held],
+        Action::ExpireLeases => &[Replaced, Returning, NoLease, ClockInDoubt],
+        Action::Prune => &[ReadOnly, Returning, NoLease, NoConfirmation, ClockInDoubt],
+        Action::RunPeriodic => &[NoLease, NoConfirmation, ClockInDoubt],
+        Action::RunPluginPeriodic => &[Replaced, Returning, NoLease, NoConfirmation, Held, ClockInDoubt],
         Action::AcceptWrite => &[ReadOnly, Returning, NoLease, NoConfirmation],
-        Action::Rotate => &[ReadOnly, Replaced, Returning, NoLease, NoConfirmation, Held],
+        Action::Rotate => &[ReadOnly, Replaced, Returning, NoLease, NoConfirmation, Held, ClockInDoubt],
     };
     match obstacles.iter().find(|refusal| refusal.applies_to(conditions)) {
         Some(refusal) => Err(*refusal),
@@ -109,7 +117,15 @@ mod tests {
 
     fn conditions(role: &ReplicationRole, scope: Scope) -> SiteConditions {
         let capabilities = Capabilities::of(role, &ReplicationRole::Alone);
-        SiteConditions { scope, capabilities, is_returning: false, lacks_primary_lease: false, lacks_confirmation: false, is_held: false }
+        SiteConditions {
+            scope,
+            capabilities,
+            is_clock_in_doubt: false,
+            is_returning: false,
+            lacks_primary_lease: false,
+            lacks_confirmation: false,
+            is_held: false,
+        }
     }
 
     #[test]
@@ -120,6 +136,15 @@ mod tests {
             assert_eq!(permits(&SiteConditions { lacks_primary_lease: true, ..active }, action), Err(PermitError::NoLease));
             assert_eq!(permits(&SiteConditions { is_returning: true, ..active }, action), Err(PermitError::Returning));
         }
+    }
+
+    #[test]
+    fn a_clock_in_doubt_destroys_nothing() {
+        let doubtful = SiteConditions { is_clock_in_doubt: true, ..conditions(&primary(1, PrimaryState::Active), Scope::Shared) };
+        for action in [Action::ExpireLeases, Action::Prune, Action::RunPeriodic, Action::RunPluginPeriodic, Action::Rotate] {
+            assert_eq!(permits(&doubtful, action), Err(PermitError::ClockInDoubt));
+        }
+        assert_eq!(permits(&doubtful, Action::AcceptWrite), Ok(()));
     }
 
     #[test]

@@ -88,6 +88,8 @@ pub struct Survey {
     pub latest: Generation,
     /// A member that reaches the primary, although the candidate doesn't.
     pub reached_by: Option<String>,
+    /// A secondary with all shared data that has not responded.
+    pub silent: Option<String>,
     /// The end of each member's log, or the reason why it is unknown.
     pub tips: BTreeMap<String, Result<LogTip, String>>,
 }
@@ -128,6 +130,8 @@ pub enum PromotionError {
     Behind,
     #[error("the primary runs, and can't be notified")]
     CutOff,
+    #[error("the secondary {0:?} does not respond, and may have later writes than this cluster")]
+    SilentSecondary(String),
     #[error("this cluster has not joined the in-sync list")]
     NotInSync,
     #[error("it needs all in-sync sites but one ({})", .0.join("; "))]
@@ -209,7 +213,7 @@ fn check_copy(candidate: &Candidate, mandate: Mandate) -> Result<Vec<PromotionWa
     Ok(warnings)
 }
 
-/// Without an in-sync list, only a loss that is known needs `force`.
+/// Without an in-sync list, a loss needs `force` if it is known, or if another secondary could prevent it.
 fn check_lag(status: &SyncStatus, survey: &Survey, mandate: Mandate) -> Result<Option<PromotionWarning>, PromotionError> {
     if survey.reached_by.is_some() {
         require_force(mandate, PromotionError::CutOff)?;
@@ -217,6 +221,8 @@ fn check_lag(status: &SyncStatus, survey: &Survey, mandate: Mandate) -> Result<O
         require_force(mandate, PromotionError::Behind)?;
     } else if status.is_connected {
         return Ok(None);
+    } else if let Some(id) = &survey.silent {
+        require_force(mandate, PromotionError::SilentSecondary(id.clone()))?;
     }
     Ok(Some(PromotionWarning::MayLoseWrites))
 }
@@ -308,5 +314,15 @@ mod tests {
                 assert_eq!(plan.is_ok(), is_allowed, "{survey:?}");
             }
         }
+    }
+
+    #[test]
+    fn a_silent_secondary_needs_force_once_the_primary_is_lost() {
+        let survey = Survey { silent: Some("ap".into()), ..Survey::default() };
+        let check = |is_connected, mandate| check_lag(&SyncStatus { is_connected, ..SyncStatus::default() }, &survey, mandate);
+        let operator = Mandate::Operator { is_strict: false };
+        assert_eq!(check(false, operator), Err(PromotionError::SilentSecondary("ap".into())));
+        assert_eq!(check(false, Mandate::Forced), Ok(Some(PromotionWarning::MayLoseWrites)));
+        assert_eq!(check(true, operator), Ok(None));
     }
 }

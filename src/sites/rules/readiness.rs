@@ -1,21 +1,17 @@
-//! Decides whether writes would resume without an operator if the primary's site were lost now.
+//! Derives from the voters' reports how long writes would pause if the primary's site were lost now. The result is only a report: it
+//! changes no candidate and no in-sync list.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Durability, GroupState, VoterId};
+use crate::{Durability, GroupState, SecondaryKind, VoterId};
 
-/// The result of probing a voter.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Probe {
-    /// The voter has not responded recently.
-    Missed,
-    /// The voter responds.
-    Responds,
-    /// The voter responds, and [`plan_promotion`](crate::plan_promotion) would refuse it for this reason.
-    Unpromotable(String),
-}
+/// Round trips between the survivors, from the end of the failover timeout to the first acknowledged write.
+const ROUND_TRIPS: u32 = 7;
+/// Commits of the slowest site that takes part, in that time.
+const COMMITS: u32 = 14;
 
 /// The result of planning a voter's promotion as if the primary were lost.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -26,18 +22,51 @@ pub struct Rehearsal {
     pub needs: BTreeSet<VoterId>,
 }
 
-impl Rehearsal {
-    /// Evaluates the rehearsal now: a voter that it needs may have been lost since.
-    pub fn probe(&self, responds: impl Fn(&VoterId) -> bool) -> Probe {
-        match &self.obstacle {
-            Some(reason) => Probe::Unpromotable(reason.clone()),
-            None if self.needs.iter().all(responds) => Probe::Responds,
-            None => Probe::Unpromotable("it needs an in-sync site that does not respond".to_owned()),
-        }
-    }
+/// A voter's measurements of itself and of its connections.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Measurements {
+    /// The duration of its commits. Each vote is one.
+    pub commit_time: Duration,
+    /// The longest round trip to a voter other than the primary.
+    pub round_trip: Duration,
+    /// The voters that its calls don't reach, or that its full packets don't.
+    pub unreached: BTreeSet<VoterId>,
+    /// The voters whose wall clocks differ from its own.
+    pub other_clocks: BTreeSet<VoterId>,
+    /// Of the primary: the time that each secondary that is behind needs to catch up.
+    pub catch_up: BTreeMap<VoterId, Duration>,
 }
 
-/// The reason why the loss of the primary would not be repaired.
+/// The latest response of a voter.
+#[derive(Clone, Debug, Default)]
+pub struct VoterReport {
+    /// The name that operators see.
+    pub name: String,
+    /// Whether it could be promoted.
+    pub rehearsal: Rehearsal,
+    /// Its measurements.
+    pub measurements: Measurements,
+}
+
+/// The input of [`Self::expected_pause`].
+#[derive(Clone, Debug)]
+pub struct Outlook {
+    /// The state of the failover group.
+    pub state: GroupState,
+    /// The number of voters.
+    pub voters: usize,
+    /// The voters that have responded recently.
+    pub reports: BTreeMap<VoterId, VoterReport>,
+    /// The candidates among them, in the order in which they would run.
+    pub succession: Vec<VoterId>,
+    /// The time until the voters suspect a primary.
+    pub timeout: Duration,
+    /// The time that a candidate has before the next one runs.
+    pub turn: Duration,
+}
+
+/// The reason why the loss of the primary would not be repaired in time.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum NotReady {
@@ -58,62 +87,254 @@ pub enum NotReady {
          set durability=sync"
     )]
     NoSpareSecondary,
+    #[error("{from} can't call {to}, or its large packets are lost. Check firewalls and the MTU")]
+    Unreached { from: String, to: String },
+    #[error("the primary does not respond")]
+    PrimaryAway,
+    #[error("writes would pause for more than {}s, because {cause}", limit.as_secs())]
+    TooSlow { limit: Duration, cause: Delay },
 }
 
-/// Decides whether the set survives the loss of its primary. `probes` has all voters.
-///
-/// # Errors
-/// With the first obstacle.
-pub fn check_readiness(state: &GroupState, probes: &BTreeMap<VoterId, Probe>, level: Durability) -> Result<(), NotReady> {
-    let is_majority = |count: usize| count * 2 > probes.len();
-    let mut responses: BTreeMap<&VoterId, &Probe> = probes.iter().filter(|(_, probe)| **probe != Probe::Missed).collect();
-    if !is_majority(responses.len()) {
-        return Err(NotReady::NoMajority);
+/// The longest part of a pause.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum Delay {
+    #[error("{0} is behind, and catches up too slowly")]
+    Lag(String),
+    #[error("a commit at {0} takes {1:.1?}")]
+    Commits(String, Duration),
+    #[error("a round trip from {0} takes {1:.1?}")]
+    RoundTrips(String, Duration),
+    #[error("{0} would run first, and can't take over")]
+    Turn(String),
+}
+
+/// The parts of a pause after the failover timeout.
+type Delays = Vec<(Duration, Delay)>;
+
+impl Outlook {
+    /// Returns how long writes would pause at `level` after the loss of the primary.
+    ///
+    /// # Errors
+    /// With the first obstacle, or if the pause would exceed `limit`.
+    pub fn expected_pause(&self, level: Durability, limit: Duration) -> Result<Duration, NotReady> {
+        let delays = self.delays(level)?;
+        if !self.reports.contains_key(&self.state.primary) {
+            return Err(NotReady::PrimaryAway);
+        }
+        let pause = delays.iter().fold(self.timeout, |sum, (time, _)| sum.saturating_add(*time));
+        match delays.into_iter().max_by_key(|(time, _)| *time) {
+            Some((_, cause)) if pause > limit => Err(NotReady::TooSlow { limit, cause }),
+            _ => Ok(pause),
+        }
     }
-    if state.election.is_some() {
-        return Err(NotReady::FailingOver);
+
+    /// Reports whether all candidates lag behind the primary, and two of them exchange full packets. A primary whose large packets are lost
+    /// may have the report of only one.
+    pub fn is_primary_dispensable(&self) -> bool {
+        let candidates = &self.state.candidates;
+        let reaches = |from: &VoterId, to: &VoterId| self.reports.get(from).map(|report| !report.measurements.unreached.contains(to));
+        let has_partner = |(one, kind): (&VoterId, &SecondaryKind)| {
+            let mut others = candidates.iter().filter(|(other, its_kind)| *other != one && *its_kind == kind);
+            others.any(|(other, _)| reaches(one, other) == Some(true) && reaches(other, one) != Some(false))
+        };
+        candidates.keys().all(|id| !self.catch_up(id).is_zero()) && candidates.iter().any(has_partner)
     }
-    if state.candidates.is_empty() {
-        return Err(NotReady::NoCandidate);
+
+    fn delays(&self, level: Durability) -> Result<Delays, NotReady> {
+        self.check_voters(level)?;
+        let mut turns = Delays::new();
+        let mut obstacle = None;
+        for id in &self.succession {
+            match self.takeover(id, level) {
+                Ok(delays) => return Ok([turns, delays].concat()),
+                Err(error) => drop(obstacle.get_or_insert(error)),
+            }
+            turns.push((self.turn, Delay::Turn(self.reports[id].name.clone())));
+        }
+        Err(obstacle.unwrap_or(NotReady::CandidatesAway))
     }
-    responses.remove(&state.primary);
-    if !is_majority(responses.len()) {
-        return Err(NotReady::NoSpareVoter);
+
+    fn check_voters(&self, level: Durability) -> Result<(), NotReady> {
+        let is_majority = |count: usize| count * 2 > self.voters;
+        if !is_majority(self.reports.len()) {
+            return Err(NotReady::NoMajority);
+        }
+        if self.state.election.is_some() {
+            return Err(NotReady::FailingOver);
+        }
+        if self.state.candidates.is_empty() {
+            return Err(NotReady::NoCandidate);
+        }
+        if !is_majority(self.survivors().count()) {
+            return Err(NotReady::NoSpareVoter);
+        }
+        let has_spare = |kind| self.survivors().filter(|id| self.state.candidates.get(*id) == Some(kind)).count() >= 2;
+        let has_promotable = self.succession.iter().any(|id| self.check_promotion(id).is_ok());
+        if level == Durability::SyncStrict && has_promotable && !self.state.candidates.values().all(has_spare) {
+            return Err(NotReady::NoSpareSecondary);
+        }
+        Ok(())
     }
-    responses.retain(|id, _| state.candidates.contains_key(*id));
-    if !responses.values().any(|probe| **probe == Probe::Responds) {
-        return Err(match responses.values().next() {
-            Some(Probe::Unpromotable(reason)) => NotReady::Unpromotable(reason.clone()),
-            _ => NotReady::CandidatesAway,
-        });
+
+    fn survivors(&self) -> impl Iterator<Item = &VoterId> {
+        self.reports.keys().filter(|id| **id != self.state.primary)
     }
-    let has_spare = |kind| responses.keys().filter(|id| state.candidates.get(**id) == Some(kind)).count() >= 2;
-    if level == Durability::SyncStrict && !state.candidates.values().all(has_spare) {
-        return Err(NotReady::NoSpareSecondary);
+
+    /// A voter that the rehearsal needs may have been lost since.
+    fn check_promotion(&self, id: &VoterId) -> Result<(), NotReady> {
+        let rehearsal = &self.reports[id].rehearsal;
+        match &rehearsal.obstacle {
+            Some(reason) => Err(NotReady::Unpromotable(reason.clone())),
+            None if rehearsal.needs.iter().all(|needed| self.reports.contains_key(needed)) => Ok(()),
+            None => Err(NotReady::Unpromotable("it needs an in-sync site that does not respond".to_owned())),
+        }
     }
-    Ok(())
+
+    /// Returns the delays if `successor` takes over with the fastest sites that suffice.
+    fn takeover(&self, successor: &VoterId, level: Durability) -> Result<Delays, NotReady> {
+        self.check_promotion(successor)?;
+        let others = || self.survivors().filter(|id| *id != successor);
+        let mut partners = Vec::from_iter(others().filter(|id| self.broken_link(successor, id).is_none()));
+        let unreached = || others().find_map(|id| self.broken_link(successor, id)).unwrap_or(NotReady::NoSpareSecondary);
+
+        partners.sort_by_key(|id| self.reports[*id].measurements.commit_time);
+        let mut takes_part = partners.get(..self.voters / 2).ok_or_else(unreached)?.to_vec();
+        takes_part.push(successor);
+        takes_part.extend(&self.reports[successor].rehearsal.needs);
+        let mut needs_records = Vec::from_iter((level > Durability::Async).then_some(successor));
+        if level == Durability::SyncStrict {
+            let kind = self.state.candidates.get(successor);
+            let confirmers = partners.iter().copied().filter(|id| self.state.candidates.get(*id) == kind);
+            let confirmer = confirmers.min_by_key(|id| self.catch_up(id)).ok_or_else(unreached)?;
+            takes_part.push(confirmer);
+            needs_records.push(confirmer);
+        }
+
+        let name = |id: &VoterId| self.reports[id].name.clone();
+        let commit_time = |id: &VoterId| self.reports[id].measurements.commit_time;
+        let round_trip = self.reports[successor].measurements.round_trip;
+        let mut delays = vec![(round_trip.saturating_mul(ROUND_TRIPS), Delay::RoundTrips(name(successor), round_trip))];
+        let slowest = takes_part.into_iter().max_by_key(|id| commit_time(id));
+        delays.extend(slowest.map(|id| (commit_time(id).saturating_mul(COMMITS), Delay::Commits(name(id), commit_time(id)))));
+        let furthest = needs_records.into_iter().max_by_key(|id| self.catch_up(id));
+        delays.extend(furthest.map(|id| (self.catch_up(id), Delay::Lag(name(id)))));
+        Ok(delays)
+    }
+
+    fn broken_link(&self, one: &VoterId, other: &VoterId) -> Option<NotReady> {
+        let (from, to) =
+            [(one, other), (other, one)].into_iter().find(|(from, to)| self.reports[*from].measurements.unreached.contains(*to))?;
+        Some(NotReady::Unreached { from: self.reports[from].name.clone(), to: self.reports[to].name.clone() })
+    }
+
+    fn catch_up(&self, id: &VoterId) -> Duration {
+        self.reports.get(&self.state.primary).and_then(|primary| primary.measurements.catch_up.get(id)).copied().unwrap_or_default()
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::SecondaryKind::{Dr, Performance};
-    use Probe::{Missed, Responds};
+    use Durability::{Async, Sync, SyncStrict};
+
+    const LIMIT: Duration = Duration::from_secs(12);
+
+    fn millis(millis: u64) -> Duration {
+        Duration::from_millis(millis)
+    }
+
+    /// The first site is the primary, and all others are candidates in their order.
+    fn healthy(sites: &[&str]) -> Outlook {
+        let report = |id: &&str| ((*id).to_owned(), VoterReport { name: (*id).to_owned(), ..VoterReport::default() });
+        let succession = Vec::from_iter(sites[1..].iter().map(|id| (*id).to_owned()));
+        let candidates = succession.iter().map(|id| (id.clone(), Performance)).collect();
+        Outlook {
+            state: GroupState { primary: sites[0].into(), candidates, ..GroupState::default() },
+            voters: sites.len(),
+            reports: sites.iter().map(report).collect(),
+            succession,
+            timeout: millis(5000),
+            turn: millis(5000),
+        }
+    }
+
+    fn report<'a>(outlook: &'a mut Outlook, id: &str) -> &'a mut VoterReport {
+        outlook.reports.get_mut(id).unwrap()
+    }
+
+    fn lose(outlook: &mut Outlook, id: &str) {
+        outlook.reports.remove(id);
+        outlook.succession.retain(|other| other != id);
+    }
+
+    /// `expected` is the pause in milliseconds, or a part of the reason.
+    #[track_caller]
+    fn check(sites: &[&str], level: Durability, change: impl FnOnce(&mut Outlook), expected: Result<u64, &str>) {
+        let mut outlook = healthy(sites);
+        change(&mut outlook);
+        match (outlook.expected_pause(level, LIMIT), expected) {
+            (Err(reason), Err(expected)) => assert!(reason.to_string().contains(expected), "{reason}"),
+            (pause, expected) => assert_eq!(pause.map_err(|reason| reason.to_string()), expected.map(millis).map_err(str::to_owned)),
+        }
+    }
+
+    const THREE: &[&str] = &["p", "s", "t"];
+    const FIVE: &[&str] = &["p", "s", "t", "u", "v"];
 
     #[test]
     fn a_set_is_ready_only_if_a_successor_could_accept_writes() {
-        let refused = || Probe::Unpromotable("no quorum".into());
-        for (kind, [b, c], level, expected) in [
-            (Performance, [Responds, Responds], Durability::SyncStrict, Ok(())),
-            (Performance, [Responds, Missed], Durability::Sync, Err(NotReady::NoSpareVoter)),
-            (Performance, [refused(), refused()], Durability::Sync, Err(NotReady::Unpromotable("no quorum".into()))),
-            (Dr, [Responds, Responds], Durability::SyncStrict, Err(NotReady::NoSpareSecondary)),
-            (Dr, [Responds, refused()], Durability::Sync, Ok(())),
-        ] {
-            let candidates = [("b".into(), Performance), ("c".into(), kind)].into();
-            let state = GroupState { primary: "a".into(), candidates, ..GroupState::default() };
-            let probes = [("a".into(), Responds), ("b".into(), b), ("c".into(), c)].into();
-            assert_eq!(check_readiness(&state, &probes, level), expected, "{kind:?} {probes:?} {level}");
+        let refuse = |outlook: &mut Outlook, id| report(outlook, id).rehearsal.obstacle = Some("no quorum".into());
+        check(THREE, SyncStrict, |_| {}, Ok(5000));
+        check(THREE, Sync, |outlook| lose(outlook, "t"), Err("too few voters"));
+        check(THREE, Sync, |outlook| lose(outlook, "p"), Err("the primary does not respond"));
+        check(THREE, Sync, |outlook| ["s", "t"].into_iter().for_each(|id| refuse(outlook, id)), Err("refused: no quorum"));
+        check(THREE, Sync, |outlook| refuse(outlook, "s"), Ok(10_000));
+        check(THREE, SyncStrict, |outlook| outlook.state.candidates.extend([("t".into(), Dr)]), Err("two secondaries of each type"));
+    }
+
+    #[test]
+    fn the_survivors_must_reach_each_other_in_both_directions() {
+        for (from, to) in [("s", "t"), ("t", "s")] {
+            let block = |outlook: &mut Outlook| report(outlook, from).measurements.unreached.extend([to.to_owned()]);
+            check(THREE, Async, block, Err(&format!("{from} can't call {to}")));
+            check(FIVE, SyncStrict, block, Ok(5000));
         }
+        check(THREE, SyncStrict, |outlook| report(outlook, "t").measurements.unreached.extend(["p".to_owned()]), Ok(5000));
+    }
+
+    #[test]
+    fn a_slow_site_counts_if_the_takeover_needs_it() {
+        let slow = |id, ms| move |outlook: &mut Outlook| report(outlook, id).measurements.commit_time = millis(ms);
+        check(THREE, SyncStrict, slow("t", 500), Ok(12_000));
+        check(THREE, SyncStrict, slow("t", 600), Err("more than 12s, because a commit at t takes 600.0ms"));
+        check(THREE, SyncStrict, slow("p", 1000), Ok(5000));
+        check(FIVE, Async, slow("t", 1000), Ok(5000));
+        check(THREE, Async, |outlook| report(outlook, "s").measurements.round_trip = millis(300), Ok(7100));
+    }
+
+    #[test]
+    fn lag_counts_if_a_write_would_wait_for_that_site() {
+        let lag =
+            |id: &'static str, time| move |outlook: &mut Outlook| report(outlook, "p").measurements.catch_up.extend([(id.into(), time)]);
+        check(THREE, SyncStrict, lag("t", millis(7000)), Ok(12_000));
+        check(THREE, SyncStrict, lag("t", Duration::MAX), Err("t is behind"));
+        check(THREE, Sync, lag("t", Duration::MAX), Ok(5000));
+        check(THREE, Sync, lag("s", Duration::MAX), Err("s is behind"));
+        check(FIVE, SyncStrict, lag("t", Duration::MAX), Ok(5000));
+    }
+
+    #[test]
+    fn a_primary_is_dispensable_if_all_candidates_lag_and_two_reach_each_other() {
+        let mut outlook = healthy(THREE);
+        for (id, expected) in [("s", false), ("t", true)] {
+            report(&mut outlook, "p").measurements.catch_up.insert(id.into(), Duration::MAX);
+            assert_eq!(outlook.is_primary_dispensable(), expected);
+        }
+        outlook.reports.remove("t");
+        assert!(outlook.is_primary_dispensable(), "s reaches t");
+        report(&mut outlook, "s").measurements.unreached.insert("t".into());
+        assert!(!outlook.is_primary_dispensable());
     }
 }

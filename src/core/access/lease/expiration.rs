@@ -148,6 +148,10 @@ impl Dispatcher {
         if self.leases.ctx.store.capabilities().shared_writes && self.has_skipped.swap(false, Ordering::Relaxed) {
             self.leases.rewind_queues();
         }
+        // Entries of a wrong future would hold up the due ones in their lanes.
+        if self.leases.ctx.is_clock_in_doubt() {
+            return Ok(PAUSE_MAX);
+        }
         let mut pause = PAUSE_MAX;
         for queue in &self.leases.queues {
             let due = queue.read_due(&self.leases.ctx)?;
@@ -223,7 +227,7 @@ impl Dispatcher {
         let Some(entry) = entries.first().filter(|entry| self.is_responsible(&batch.lane, &entry.row)) else { return Ok(()) };
         // After a jump of the clock, a token would look renewed, and lose its entry.
         let now = self.leases.ctx.now();
-        if entries.iter().any(|entry| entry.at_ms > now.0) {
+        if entries.iter().any(|entry| entry.at_ms > now.0) || self.leases.ctx.is_clock_in_doubt() {
             sleep(PAUSE_MAX).await;
             return Ok(());
         }

@@ -1,10 +1,14 @@
 //! Collects the state of this site for [`coffer_rules::permits()`].
 
+use std::time::Duration;
+
 use super::NodeContext;
 use coffer_rules::{Action, PermitError, SiteConditions};
 use coffer_sdk::EngineError;
 use coffer_types::Scope;
 
+/// Time in which the voters compare a clock that has jumped.
+const CLOCK_VOTE_TIME: Duration = Duration::from_secs(3);
 const NO_SECONDARY: &str = "no secondary is in sync, so a failover would lose the new credential. The rotation is retried: bring a \
     secondary back, revoke it, or rotate with force=true";
 
@@ -22,8 +26,24 @@ impl NodeContext {
             lacks_primary_lease: gate.as_ref().is_some_and(|gate| gate.lacks_primary_lease(scope)),
             lacks_confirmation: gate.as_ref().is_some_and(|gate| gate.lacks_confirmation(scope)),
             is_held: self.are_rotations_held(),
+            is_clock_in_doubt: self.is_clock_in_doubt(),
         };
         coffer_rules::permits(&conditions, action)
+    }
+
+    /// Reports whether the wall clock has jumped, or a majority of the voters has another time. Then nothing is destroyed by that clock.
+    pub fn is_clock_in_doubt(&self) -> bool {
+        self.clock.since_jump().is_some() || self.has_wrong_clock()
+    }
+
+    /// Reports whether a majority of the voters has another time, or may be about to report that. Then another site should judge expiry.
+    pub fn may_have_wrong_clock(&self) -> bool {
+        self.clock.since_jump().is_some_and(|time| time < CLOCK_VOTE_TIME) || self.has_wrong_clock()
+    }
+
+    /// Reports whether a majority of the voters has another time.
+    pub fn has_wrong_clock(&self) -> bool {
+        self.gate().is_some_and(|gate| gate.has_wrong_clock())
     }
 
     /// Checks that this cluster may change an external system for rows of `scope`. After an outage, waits until it knows that it was not

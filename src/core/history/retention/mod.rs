@@ -80,7 +80,7 @@ impl History {
                 continue;
             }
             for (scope, is_counted) in SCOPES.into_iter().zip(&mut counted) {
-                if self.ctx.permits(Action::AcceptWrite, scope).is_ok()
+                if self.ctx.permits(Action::Prune, scope).is_ok()
                     && let Err(error) = self.maintain(scope, is_counted).await
                 {
                     tracing::warn!(%error, ?scope, "failed to trim the history, retrying");

@@ -16,6 +16,7 @@ use serde_json::{Map, Value, json};
 use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError, keys};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_raft::{Peer, PeerContact, PeerContacts, RaftStatus};
+use coffer_rules::{CatchUpMeter, LogSample};
 use coffer_types::{API_VERSION, NodeId, Timestamp, Ttl, go_duration};
 use dead_servers::{DeadServerDetector, Observation};
 
@@ -71,6 +72,9 @@ impl Thresholds {
     }
 }
 
+/// How long each follower needs for the entries that it lacks. Writes would wait that long if they needed its vote.
+type CatchUpTimes = BTreeMap<NodeId, (CatchUpMeter, Duration)>;
+
 /// Present health of a node.
 #[derive(Clone, Debug)]
 struct Server {
@@ -82,8 +86,8 @@ struct Server {
 }
 
 /// Judges the nodes. The leader is healthy: it leads, so a majority responds to it. Another node is healthy if it responds in time, lacks
-/// few entries, and is unsealed, because a sealed node can't take over.
-fn judge(raft: &RaftStatus, contacts: &PeerContacts, thresholds: Thresholds) -> Vec<Server> {
+/// few entries, will have them in time, and is unsealed, because a sealed node can't take over.
+fn judge(raft: &RaftStatus, contacts: &PeerContacts, catch_up: &CatchUpTimes, thresholds: Thresholds) -> Vec<Server> {
     let server = |peer: &Peer| {
         let is_leader = raft.leader == Some(peer.id);
         let contact = contacts.peers.get(&peer.id).copied();
@@ -95,7 +99,8 @@ fn judge(raft: &RaftStatus, contacts: &PeerContacts, thresholds: Thresholds) -> 
         };
         let lacks = contacts.last.0.saturating_sub(contact.map_or(0, |contact| contact.matched.0));
         let is_sealed = contact.is_some_and(|contact| contact.is_sealed == Some(true));
-        let is_healthy = is_leader || node_status == "alive" && lacks <= thresholds.trailing && !is_sealed;
+        let is_slow = lacks > 0 && catch_up.get(&peer.id).is_some_and(|(_, time)| *time > thresholds.last_contact);
+        let is_healthy = is_leader || node_status == "alive" && lacks <= thresholds.trailing && !is_slow && !is_sealed;
         Server { peer: peer.clone(), is_leader, contact, node_status, is_healthy }
     };
     raft.peers.iter().map(server).collect()
@@ -113,6 +118,7 @@ pub struct Autopilot {
     ctx: Arc<NodeContext>,
     /// Since when each node has had its present health, by this node's clock.
     seen: Mutex<BTreeMap<NodeId, (bool, Timestamp)>>,
+    catch_up: Mutex<CatchUpTimes>,
     task: BackgroundTask,
 }
 
@@ -128,13 +134,14 @@ impl Autopilot {
         // The context owns the log, so a strong reference would be a cycle.
         let weak = Arc::downgrade(&ctx);
         ctx.raft.set_stabilization_time(Box::new(move || stabilization_time(&*weak.upgrade()?)));
-        Arc::new(Self { ctx, seen: Mutex::default(), task: BackgroundTask::default() })
+        Arc::new(Self { ctx, seen: Mutex::default(), catch_up: Mutex::default(), task: BackgroundTask::default() })
     }
 
     /// Returns the nodes, with the time since which each has had its present health.
     fn look(&self, settings: &Map<String, Value>) -> Vec<(Server, Timestamp)> {
         let now = self.ctx.now();
-        let servers = judge(&self.ctx.raft.status().borrow(), &self.ctx.raft.contacts(), Thresholds::of(settings));
+        let contacts = self.ctx.raft.contacts();
+        let servers = judge(&self.ctx.raft.status().borrow(), &contacts, &self.catch_up.lock(), Thresholds::of(settings));
         let mut seen = self.seen.lock();
         seen.retain(|id, _| servers.iter().any(|server| server.peer.id == *id));
         let since = |server: Server| {
@@ -156,6 +163,16 @@ impl Autopilot {
     /// Returns the nodes, each with whether it is healthy.
     pub(crate) fn peers(&self, settings: &Map<String, Value>) -> Vec<(Peer, bool)> {
         self.look(settings).into_iter().map(|(server, _)| (server.peer, server.is_healthy)).collect()
+    }
+
+    fn measure_catch_up(&self, at: Duration) {
+        let contacts = self.ctx.raft.contacts();
+        let mut catch_up = self.catch_up.lock();
+        catch_up.retain(|id, _| contacts.peers.contains_key(id));
+        for (id, contact) in &contacts.peers {
+            let (meter, time) = catch_up.entry(*id).or_default();
+            *time = meter.estimate(LogSample { at, end: contacts.last.0, acknowledged: contact.matched.0 });
+        }
     }
 
     /// Sets the metrics, and removes a dead node.
@@ -202,8 +219,10 @@ impl ActiveNodeService for Arc<Autopilot> {
         self.task.start(async move {
             let (mut tick, mut detector) = (tokio::time::interval(LOOK_EVERY), DeadServerDetector::default());
             tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+            let began = tokio::time::Instant::now();
             loop {
                 tick.tick().await;
+                autopilot.measure_catch_up(began.elapsed());
                 autopilot.check(&mut detector).await;
             }
         });
@@ -212,6 +231,7 @@ impl ActiveNodeService for Arc<Autopilot> {
 
     async fn stop(&self) {
         self.task.stop().await;
+        self.catch_up.lock().clear();
         // Only the active node has these numbers.
         metrics::gauge!(HEALTHY).set(f64::NAN);
         metrics::gauge!(FAILURE_TOLERANCE).set(f64::NAN);
@@ -309,11 +329,23 @@ mod tests {
             (NodeId(n as u64 + 2), PeerContact { answered, matched, matched_term: Term(2), ..PeerContact::default() })
         };
         let contacts = PeerContacts { last: Index(5000), peers: others.iter().enumerate().map(contact).collect(), leader: None };
-        let servers = judge(&raft, &contacts, Thresholds { last_contact: Duration::from_secs(10), trailing: 1000 });
+        let servers = judge(&raft, &contacts, &CatchUpTimes::new(), Thresholds { last_contact: Duration::from_secs(10), trailing: 1000 });
         assert_eq!(servers.iter().map(|server| server.is_healthy).collect::<Vec<_>>(), healthy);
         assert_eq!(failure_tolerance(&servers), tolerance);
         let servers: Vec<(Server, Timestamp)> = servers.into_iter().map(|server| (server, Timestamp(1))).collect();
         shown(&servers, &raft)
+    }
+
+    #[test]
+    fn a_node_that_needs_long_for_few_entries_tolerates_no_failure() {
+        let contact = |matched| PeerContact { answered: Some(Duration::ZERO), matched: Index(matched), ..PeerContact::default() };
+        for (matched, seconds, tolerance) in [(4900, 10, 1), (4900, 26, 0), (5000, 26, 1)] {
+            let peers = BTreeMap::from([(NodeId(2), contact(5000)), (NodeId(3), contact(matched))]);
+            let contacts = PeerContacts { last: Index(5000), peers, leader: None };
+            let catch_up = CatchUpTimes::from([(NodeId(3), (CatchUpMeter::default(), Duration::from_secs(seconds)))]);
+            let servers = judge(&cluster(&[true; 3]), &contacts, &catch_up, Thresholds::of(&Map::new()));
+            assert_eq!(failure_tolerance(&servers), tolerance, "{matched} {seconds}");
+        }
     }
 
     #[test]
@@ -323,7 +355,8 @@ mod tests {
         for (reported, tolerance) in [([None, None], 1), ([Some(false); 2], 1), ([Some(true), Some(false)], 0), ([Some(true); 2], 0)] {
             let peers = BTreeMap::from([(NodeId(2), contact(reported[0])), (NodeId(3), contact(reported[1]))]);
             let contacts = PeerContacts { last: Index(5000), peers, leader: None };
-            let servers = judge(&raft, &contacts, Thresholds { last_contact: Duration::from_secs(10), trailing: 1000 });
+            let servers =
+                judge(&raft, &contacts, &CatchUpTimes::new(), Thresholds { last_contact: Duration::from_secs(10), trailing: 1000 });
             assert_eq!(failure_tolerance(&servers), tolerance, "{reported:?}");
             assert_eq!(servers.iter().all(|server| server.is_healthy), tolerance == 1, "{reported:?}");
         }

@@ -7,12 +7,14 @@ use super::audit_trail::AuditTrail;
 use super::context::{RequestContext, RequestOrigin};
 use super::path_rules::is_operational;
 use super::route::{RoutedRequest, TargetHandler};
-use crate::access::token::{TokenEntry, TokenError, ValidToken};
+use crate::access::token::{TokenEntry, TokenError, ValidToken, id};
 use crate::base::RequestError;
 use crate::set::{SecondaryFilter, TAKE_OVER, check_hand_over};
 use coffer_barrier::Txn;
 use coffer_sdk::{Access, Caller, EngineError, Request, WriteScope};
 use coffer_types::{Scope, Timestamp};
+
+const WRONG_CLOCK: &str = "the token looks expired, but the clock of a site has jumped or differs from the others: use another site";
 
 /// Authenticated identity of a request.
 #[derive(Clone, Debug, Default)]
@@ -53,7 +55,8 @@ impl Preparer {
         trail.set_identity(&identity);
         // A secondary that is behind accepts revoked tokens.
         if matches!(ctx.origin, RequestOrigin::Secondary { .. }) {
-            Self::record_caller_tokens(|| self.tokens.check_caller(txn, &identity.caller, ctx.now)).map_err(rejection)?;
+            Self::record_caller_tokens(|| self.tokens.check_caller(txn, &identity.caller, ctx.now))
+                .map_err(|error| self.rejection(error, true))?;
         }
         Ok(IdentifiedRequest { ctx, routed, identity })
     }
@@ -115,17 +118,21 @@ impl Preparer {
             },
             Err(TokenError::Stale(_)) if is_open && is_operational(ctx.request.path.as_str()) => Ok(RequestIdentity::default()),
             Err(TokenError::Unknown | TokenError::WrongAddress) if is_open => Ok(RequestIdentity::default()),
-            Err(error) => Err(rejection(error)),
+            Err(error) => Err(self.rejection(error, id::home_mount(token.expose()).is_some())),
         }
     }
-}
 
-fn rejection(error: TokenError) -> RequestError {
-    match error {
-        TokenError::Unknown => RequestError::BadToken,
-        TokenError::WrongAddress => RequestError::Denied,
-        TokenError::Sealed(_) => RequestError::Sealed,
-        TokenError::Stale(_) | TokenError::Barrier(_) => EngineError::from(error).into(),
+    /// `is_portable`: whether another site can judge the token.
+    fn rejection(&self, error: TokenError, is_portable: bool) -> RequestError {
+        match error {
+            TokenError::Unknown if is_portable && self.context.may_have_wrong_clock() => {
+                EngineError::Unavailable(WRONG_CLOCK.to_owned()).into()
+            }
+            TokenError::Unknown => RequestError::BadToken,
+            TokenError::WrongAddress => RequestError::Denied,
+            TokenError::Sealed(_) => RequestError::Sealed,
+            TokenError::Stale(_) | TokenError::Barrier(_) => EngineError::from(error).into(),
+        }
     }
 }
 

@@ -38,7 +38,7 @@ impl Sites {
 
     /// Reports whether this site could commit portable rows a moment ago. True if the set has none.
     pub fn can_commit_portable(&self) -> bool {
-        !self.gate.policy().config.portable.is_in_use() || self.gate.data_age() <= CURRENT_AGE_MAX
+        !self.gate.policy().config.portable.is_in_use() || self.gate.data_age() <= CURRENT_AGE_MAX && !self.context.has_wrong_clock()
     }
 
     /// Reports whether the set issues portable credentials, or still has some.

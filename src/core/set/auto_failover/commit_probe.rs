@@ -1,9 +1,9 @@
-//! Detects that this site can't commit.
+//! Measures this site's commits, and detects that it can't commit.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Supervisor;
 use coffer_state_machine::{Batch, Command};
@@ -16,27 +16,47 @@ impl Supervisor {
     pub(super) async fn probe_commits(&self) {
         let cannot_commit = &self.gate.supervision.cannot_commit;
         let is_overdue = &self.gate.supervision.is_commit_overdue;
+        let mut previous = Duration::ZERO;
         loop {
             let group_timeout = self.gate.policy().config.failover.group.as_ref().map(|group| group.timeout);
             let Some(group_timeout) = group_timeout else {
                 sleep(RETRY_DELAY).await;
                 continue;
             };
+            let began = Instant::now();
             let mut commit = std::pin::pin!(self.commit_empty_entry());
             let overdue_after = group_timeout / 20;
             let is_late = timeout(overdue_after, &mut commit).await.is_err();
             is_overdue.store(is_late, Ordering::SeqCst);
-            if is_late && timeout(group_timeout / 2 - overdue_after, &mut commit).await.is_err() {
+            let has_withdrawn = is_late && timeout(self.commit_limit(group_timeout) - overdue_after, &mut commit).await.is_err();
+            if has_withdrawn {
                 tracing::error!("this site can't commit, leaving the failover group");
                 cannot_commit.store(true, Ordering::SeqCst);
                 commit.await;
-                cannot_commit.store(false, Ordering::SeqCst);
                 tracing::info!("this site commits again, rejoining the failover group");
             }
+
+            // One slow commit is no slow disk, unless it has cost the site its vote.
+            let latest = began.elapsed().min(group_timeout);
+            let commit_time = if has_withdrawn { latest } else { latest.min(previous) };
+            previous = latest;
+            *self.gate.supervision.commit_time.lock() = commit_time;
+            self.gate.group().inspect(|group| group.update_measurements(|measurements| measurements.commit_time = commit_time));
+            cannot_commit.store(false, Ordering::SeqCst);
             is_overdue.store(false, Ordering::SeqCst);
             self.gate.supervision.wake.notify_one();
-            sleep(group_timeout / 4).await;
+
+            // A secondary checks again at once, but a primary would stay overdue.
+            let is_unconfirmed = is_late && (has_withdrawn || commit_time < overdue_after) && !self.is_primary();
+            sleep(if is_unconfirmed { Duration::ZERO } else { group_timeout / 4 }).await;
         }
+    }
+
+    /// Returns how long a commit may take before this site withdraws. A secondary that is known to be slow stays longer: an election may
+    /// need its vote.
+    fn commit_limit(&self, group_timeout: Duration) -> Duration {
+        let usual = if self.is_primary() { Duration::ZERO } else { *self.gate.supervision.commit_time.lock() };
+        (group_timeout / 2).max(usual * 3)
     }
 
     async fn commit_empty_entry(&self) {

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | each site runs its voter, unless it can't commit | `service`, `commit_probe` |
 //! | the primary keeps voters and candidates current | `voters`, `primary`, `tracker` |
+//! | the sites measure whether records flow, for the status and for a handover | `progress`, `status` |
 //! | a majority misses the primary, which has lost its lease by then | `coffer_failover`'s detector, `gate::primary_lease` |
 //! | the best candidate is elected and promoted | `candidate`, `controller::promotion` |
 //! | the successor registers, and calls all members | `primary` |
@@ -14,6 +15,7 @@
 mod candidate;
 mod commit_probe;
 mod primary;
+mod progress;
 mod service;
 mod status;
 mod tracker;

@@ -14,7 +14,7 @@ use crate::base::{ActiveNodeService, BackgroundTask, StartError, keys};
 use crate::set::record::own_identity;
 use coffer_failover::{Envelope, Group, GroupConfig, Host, Response, SiteReport, StoredGroup, VoterService};
 use coffer_sdk::EngineError;
-use coffer_types::Term;
+use coffer_types::{Term, Timestamp};
 
 const TICK: Duration = Duration::from_millis(100);
 const IDLE_TICK: Duration = Duration::from_millis(500);
@@ -60,6 +60,9 @@ impl ActiveNodeService for AutoFailoverService {
                 supervisor.supervise(),
                 supervisor.maintain_voters(),
                 supervisor.probe_commits(),
+                supervisor.measure_catch_up(),
+                supervisor.probe_full_packets(),
+                supervisor.withdraw_while_blocked(),
                 supervisor.publish_primary_lease(),
                 supervisor.rehearse_promotions()
             );
@@ -77,11 +80,12 @@ impl ActiveNodeService for AutoFailoverService {
         }
         self.supervisor.gate.supervision.cannot_commit.store(false, Ordering::SeqCst);
         self.supervisor.gate.supervision.is_commit_overdue.store(false, Ordering::SeqCst);
+        self.supervisor.gate.supervision.is_blocked.store(false, Ordering::SeqCst);
     }
 }
 
 impl Supervisor {
-    fn is_primary(&self) -> bool {
+    pub(super) fn is_primary(&self) -> bool {
         self.ctx.store.capabilities().shared_writes
     }
 
@@ -160,6 +164,7 @@ impl Supervisor {
         let stored = txn.get_json(&keys::failover_voter())?.unwrap_or_default();
         let group = Group::start(id, config.clone(), identity, stored, Arc::new(SiteHost(self.clone())), self.voter_client.clone());
         let group = group.await.map_err(EngineError::Unavailable)?;
+        group.update_measurements(|measurements| measurements.commit_time = *self.gate.supervision.commit_time.lock());
         self.gate.supervision.group.store(Some(group.clone()));
         tracing::info!("started the voter of the failover group");
         Ok(group)
@@ -184,6 +189,10 @@ impl Host for SiteHost {
 
     fn report(&self) -> SiteReport {
         self.0.report()
+    }
+
+    fn now(&self) -> Timestamp {
+        self.0.ctx.now()
     }
 }
 

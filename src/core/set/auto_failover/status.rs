@@ -12,7 +12,7 @@ use super::Supervisor;
 use crate::set::peers::Peers;
 use crate::set::record::{Member, members};
 use coffer_failover::Group;
-use coffer_rules::{Mandate, Rehearsal, Survey, check_readiness, plan_promotion};
+use coffer_rules::{Mandate, NotReady, Rehearsal, Survey, plan_promotion};
 use coffer_sdk::EngineError;
 
 const REHEARSAL_INTERVAL: Duration = Duration::from_millis(500);
@@ -24,7 +24,7 @@ impl Supervisor {
         let Some(group) = self.voting_group() else { return Value::Null };
         let state = group.state();
         let voters = group.voters();
-        let obstacle = self.obstacle(&group);
+        let pause = self.expected_pause(&group);
         let policy = self.gate.policy();
         let name = |id: &String| voters.get(id).map(|voter| &voter.name);
         let describe =
@@ -32,8 +32,9 @@ impl Supervisor {
         let mut ids = Vec::from_iter(voters.keys());
         ids.sort_by_key(|id| name(id));
         json!({
-            "ready": obstacle.is_none(),
-            "reason": obstacle,
+            "ready": pause.is_ok(),
+            "reason": pause.as_ref().err().map(NotReady::to_string),
+            "expected_pause_seconds": pause.ok().map(|pause| pause.as_millis().div_ceil(1000)),
             "primary": name(&state.primary),
             "elected": state.election.as_ref().map(|election| name(&election.successor)),
             "failovers": state.failovers,
@@ -43,13 +44,12 @@ impl Supervisor {
     }
 
     pub(super) fn measure_failover(&self) {
-        metrics::gauge!(READY).set(self.voting_group().map_or(f64::NAN, |group| self.obstacle(&group).is_none().into()));
+        metrics::gauge!(READY).set(self.voting_group().map_or(f64::NAN, |group| self.expected_pause(&group).is_ok().into()));
     }
 
-    /// Returns the reason why the loss of the primary's site would not be repaired now.
-    fn obstacle(&self, group: &Group) -> Option<String> {
-        let readiness = check_readiness(&group.state(), &group.probes(), self.gate.policy().config.durability);
-        readiness.err().map(|reason| reason.to_string())
+    /// Returns how long writes would pause if the primary's site were lost now. The limit is the time for which logins are held.
+    fn expected_pause(&self, group: &Group) -> Result<Duration, NotReady> {
+        group.outlook().expected_pause(self.gate.policy().config.durability, self.gate.failover_time())
     }
 
     /// Plans this cluster's promotion as if the primary were lost, for the status of all sites. Runs until it is dropped.
@@ -66,6 +66,9 @@ impl Supervisor {
     async fn rehearse_promotion(&self, group: &Group) -> Result<Rehearsal, EngineError> {
         if (self.is_unaudited)() {
             return Err(EngineError::Unavailable("all its audit devices fail".to_owned()));
+        }
+        if group.has_wrong_clock() {
+            return Err(EngineError::Unavailable("its clock differs from those of the other sites".to_owned()));
         }
         let controller = if self.dr.site.role().is_secondary() { &self.dr } else { &self.performance };
         let site = &controller.site;

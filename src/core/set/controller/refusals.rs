@@ -24,6 +24,9 @@ impl Controller {
             PromotionError::InterruptedRepair => EngineError::Unavailable(format!("{INTERRUPTED_REPAIR} {BEHIND}")),
             PromotionError::CutOff => EngineError::Unavailable(CUT_OFF.to_owned()),
             PromotionError::Behind => EngineError::Unavailable(BEHIND.to_owned()),
+            PromotionError::SilentSecondary(_) => EngineError::Unavailable(format!(
+                "This promotion could lose writes: {error}. {effect} Bring that site back, or accept the loss with the \"force\" argument."
+            )),
             PromotionError::NotInSync | PromotionError::NoQuorum(_) => EngineError::Unavailable(format!(
                 "Durability is {}, and this promotion could lose acknowledged writes: {error}. {effect} Try again, or accept the loss with \
                  the \"force\" argument.",

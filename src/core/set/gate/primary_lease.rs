@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
@@ -18,6 +19,9 @@ use coffer_types::Scope;
 
 const NO_LEASE: &str = "this primary has no lease from a majority of the failover group, so another site may have \
     replaced it. Use another site. If the others are lost for good, set auto_failover=false at sys/replication/config";
+
+const WRONG_CLOCK: &str = "the clock of this primary differs by more than five minutes from those of a majority of the failover group, so \
+    it has no lease. Use another site, and correct the clock";
 
 /// The urgency of a read of the failover group.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,6 +40,10 @@ pub struct Supervision {
     pub cannot_commit: AtomicBool,
     /// Precedes `cannot_commit`. The voters count the failover timeout from then on.
     pub is_commit_overdue: AtomicBool,
+    /// See [`Withdrawal::Blocked`].
+    pub is_blocked: AtomicBool,
+    /// The measured duration of commits. It outlasts the voter, which a slow disk stops.
+    pub commit_time: Mutex<Duration>,
     /// By log: whether this node has committed that no secondary of it is a candidate.
     is_released: [AtomicBool; 2],
     first_lease_deadline: Mutex<Option<(Rank, Instant)>>,
@@ -44,7 +52,7 @@ pub struct Supervision {
     pub wake: Notify,
 }
 
-prove_sync!(Supervision: group, cannot_commit, is_commit_overdue, is_released, first_lease_deadline, reads, wake);
+prove_sync!(Supervision: group, cannot_commit, is_commit_overdue, is_blocked, commit_time, is_released, first_lease_deadline, reads, wake);
 
 impl Supervision {
     /// Reports whether the group has allowed this primary to continue without the secondaries of `log`.
@@ -109,7 +117,8 @@ impl SyncGate {
 
     /// The reason why this primary has no lease, for the client.
     pub(super) fn primary_lease_error(&self) -> &'static str {
-        self.withdrawal().map_or(NO_LEASE, Withdrawal::reason)
+        let has_wrong_clock = self.group().is_some_and(|group| group.has_wrong_clock());
+        self.withdrawal().map_or(if has_wrong_clock { WRONG_CLOCK } else { NO_LEASE }, Withdrawal::reason)
     }
 
     /// Returns the reason if this is the active node of a primary without a lease.

@@ -24,6 +24,8 @@ pub enum Withdrawal {
     CannotCommit,
     /// A secondary has records of this primary that the primary has lost.
     RolledBack,
+    /// The records of this primary reach no candidate, although its probes do.
+    Blocked,
 }
 
 impl Withdrawal {
@@ -37,6 +39,10 @@ impl Withdrawal {
                 "this primary has lost writes that a secondary has, as after a rollback of its disks, so it has left the failover group. \
                  Use another site. If none takes over, promote one, or set auto_failover=false at sys/replication/config, after which \
                  secondaries set those writes aside"
+            }
+            Self::Blocked => {
+                "the large packets of this primary reach no secondary, so it has left the failover group. Use another site, and check the \
+                 MTU of this one's line"
             }
         }
     }
@@ -54,6 +60,9 @@ impl SyncGate {
     pub(in crate::set) fn withdrawal(&self) -> Option<Withdrawal> {
         if self.supervision.cannot_commit.load(Ordering::SeqCst) {
             return Some(Withdrawal::CannotCommit);
+        }
+        if self.supervision.is_blocked.load(Ordering::SeqCst) {
+            return Some(Withdrawal::Blocked);
         }
         let policy = self.policy();
         let rollback = policy.rollback.as_ref()?;

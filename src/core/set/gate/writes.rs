@@ -101,6 +101,10 @@ impl DurabilityGate for SyncGate {
         Ok(())
     }
 
+    fn has_wrong_clock(&self) -> bool {
+        self.group().is_some_and(|group| group.has_wrong_clock())
+    }
+
     fn lacks_primary_lease(&self, scope: Scope) -> bool {
         if !self.may_lose_ownership(scope) {
             return false;

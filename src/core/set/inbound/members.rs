@@ -44,6 +44,7 @@ impl Replication {
                 self.controller.switch_to(request).await.map(MemberResponse::Switchover)
             }
             MemberRequest::Tip { fence } => self.controller.handle_tip_request(fence).await.map(MemberResponse::Tip),
+            MemberRequest::FullPacket(_) => Ok(MemberResponse::Accepted),
             MemberRequest::Clusters => self.supervisor.own_clusters().map(MemberResponse::Clusters),
             MemberRequest::CheckPlugins(files) => Ok(MemberResponse::Plugins(self.check_nodes(&files).await)),
             MemberRequest::CheckAddrs(site) => Box::pin(self.peers.check_addrs(sender, &site)).await.map(|()| MemberResponse::Accepted),

@@ -12,6 +12,7 @@ use tokio::time::timeout;
 use super::Peers;
 use crate::base::keys;
 use crate::set::protocol::{Candidacy, CandidacyResponse, Delivery, GetTip, ReserveGeneration, SiteState};
+use crate::set::record::complete_members;
 use crate::set::record::{Member, StoredFilter};
 use coffer_barrier::BarrierError;
 use coffer_pool::run_blocking;
@@ -90,6 +91,8 @@ impl Peers {
                 Err(error) => result.silent.push((id, error.to_string())),
             }
         }
+        let complete = complete_members(&mut self.site.begin()?, self.log)?;
+        result.survey.silent = result.silent.iter().map(|(id, _)| id).find(|id| complete.contains(*id)).cloned();
         responses.retain(|(.., state)| state.generation >= self.site.role().generation().0);
 
         let states = || responses.iter().map(|(.., state)| state);

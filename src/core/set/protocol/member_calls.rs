@@ -12,6 +12,16 @@ use coffer_plugin::PluginFile;
 use coffer_rules::LogTip;
 use coffer_types::{Generation, release};
 
+/// The MTU of Ethernet.
+const FULL_PACKET_BYTES: usize = 1500;
+
+/// Returns text that fills a packet although the transport compresses it.
+fn full_packet() -> String {
+    let mut noise = [0; FULL_PACKET_BYTES];
+    blake3::Hasher::new().finalize_xof().fill(&mut noise);
+    data_encoding::BASE64.encode(&noise)
+}
+
 /// A call that travels in an exchange of states.
 pub trait MemberCall: Call {
     /// Returns the message of the call.
@@ -59,6 +69,10 @@ member_calls! {
     /// Requests the member and its DR secondaries, as voters of the failover group.
     GetClusters -> Vec<(String, Member)>, Idempotent {
         Request::Clusters; Response::Clusters(clusters) => clusters
+    }
+    /// Checks that a request of more than one packet reaches the member.
+    SendFullPacket -> (), Idempotent {
+        Request::FullPacket(full_packet()); Response::Accepted => ()
     }
     /// Requests the root key that is in force at the member, encoded for the transfer.
     GetRootKey -> Vec<u8>, Idempotent {

@@ -16,7 +16,7 @@ pub use call::{Call, CallError, Delivery};
 pub use client::{Distance, MemberClient, PortCheckError};
 pub use member_calls::{
     BeginDrill, CheckAddrs, CheckNodes, CheckNotReplaced, CheckPlugins, GetClusters, GetHealth, GetRootKey, GetStatus, GetTip, HandOff,
-    IssueCertificate, MemberCall, ProbeRelease, RequestDrill, RequestSwitchover, ReserveGeneration, UseCertificate,
+    IssueCertificate, MemberCall, ProbeRelease, RequestDrill, RequestSwitchover, ReserveGeneration, SendFullPacket, UseCertificate,
 };
 pub use nodes::UpstreamNodes;
 pub use notice::{HistoryResponse, PromotionAck, PromotionNotice};

@@ -33,6 +33,8 @@ pub enum MemberRequest {
     CheckNotReplaced,
     /// Requests the member and its DR secondaries, as voters of the failover group.
     Clusters,
+    /// Padding, which shows that full packets arrive.
+    FullPacket(String),
     /// Requests which of the member's nodes have these binaries.
     CheckPlugins(Vec<PluginFile>),
     /// Of a cluster that is being activated: checks that the primary reaches it at its addresses.

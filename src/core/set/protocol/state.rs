@@ -32,6 +32,11 @@ impl SiteState {
     pub fn wants_records(&self) -> bool {
         self.candidacy.as_ref().is_some_and(|candidacy| candidacy.wants_records)
     }
+
+    /// Reports whether this request or its response is large. If it is lost, it must not hold up the voters' messages.
+    pub fn is_large(&self) -> bool {
+        self.wants_records() || matches!(self.request.as_deref(), Some(MemberRequest::FullPacket(_)))
+    }
 }
 
 /// A primary's description of itself.

@@ -133,7 +133,7 @@ impl MemberClient for SiteClient {
         state: &SiteState,
         delivery: Delivery,
     ) -> Result<SiteState, CallError> {
-        let lane = if state.wants_records() { Lane::Data } else { Lane::Control };
+        let lane = if state.is_large() { Lane::Data } else { Lane::Control };
         Ok(self.transport.call((addrs, identity), lane, delivery, |node| async move { node.discover(state).await }).await?)
     }
 

@@ -71,7 +71,10 @@ pub fn portable(readiness: Readiness, can_commit_portable: bool) -> Readiness {
     if can_commit_portable || readiness.obstacle.is_some() {
         return readiness;
     }
-    Readiness { serves_reads: true, ..Readiness::failed("this site has no primary, so it cannot renew portable tokens and leases") }
+    Readiness {
+        serves_reads: true,
+        ..Readiness::failed("this site has no primary or a wrong clock, so it cannot renew portable tokens and leases")
+    }
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 mod reads;
 mod requests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +20,8 @@ use crate::network::Network;
 use crate::store::Store;
 use crate::{GroupConfig, GroupState, Rank, SiteReport, StoredGroup, Types, VoterClient, VoterId, Voters};
 use coffer_crypto::cert::PeerCredentials;
-use coffer_rules::{Probe, Rehearsal};
+use coffer_rules::{Measurements, Outlook, Rehearsal};
+use coffer_types::Timestamp;
 
 /// Time for a save in flight at a shutdown. It would conflict with the first save of the next voter.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(300);
@@ -36,6 +37,9 @@ pub trait Host: Send + Sync + 'static {
 
     /// Returns the present role.
     fn report(&self) -> SiteReport;
+
+    /// Returns the time of the wall clock.
+    fn now(&self) -> Timestamp;
 }
 
 /// This process's voter in the failover group.
@@ -132,14 +136,20 @@ impl Group {
         detector.voters.contains(id) && detector.response_of(id).is_none()
     }
 
-    /// The latest probe of each voter.
-    pub fn probes(&self) -> BTreeMap<VoterId, Probe> {
-        let detector = self.detector.lock();
-        let probe = |id| match detector.response_of(id) {
-            Some(status) => status.rehearsal.probe(|needed| detector.response_of(needed).is_some()),
-            None => Probe::Missed,
-        };
-        detector.voters.iter().map(|id| (id.clone(), probe(id))).collect()
+    /// The latest reports of the voters.
+    pub fn outlook(&self) -> Outlook {
+        let voters = self.voters();
+        self.detector().outlook(|id| voters.get(id).map_or(id, |voter| &voter.name).clone())
+    }
+
+    /// Reports the host's measurements to all voters. The voter adds those of its probes.
+    pub fn update_measurements(&self, update: impl FnOnce(&mut Measurements)) {
+        update(&mut self.detector.lock().measured);
+    }
+
+    /// Reports whether a majority of the voters agrees on another time than that of this site.
+    pub fn has_wrong_clock(&self) -> bool {
+        self.detector.lock().is_outvoted(&self.id)
     }
 
     /// Reports to all voters whether this site could be promoted without the primary.
@@ -163,7 +173,7 @@ impl Group {
         if detector.state.version == 0 || detector.state.is_closed {
             return true;
         }
-        detector.state.is_led_by(&self.id, rank) && detector.has_quorum()
+        detector.state.is_led_by(&self.id, rank) && detector.has_quorum() && !detector.is_outvoted(&self.id)
     }
 
     /// Returns the state in which this site should run for election now, if the last failover was at least `cooldown` ago.
@@ -238,6 +248,8 @@ impl Group {
         let status = status.inspect_err(|error| tracing::debug!(error, voter = id, "failed to probe a voter")).ok();
         self.network.guard.lock().record_commit(status.as_ref().and_then(|status| status.committed));
         self.detector().record(&id, sent, status);
+        let vote_time = self.detector.lock().vote_time();
+        self.network.guard.lock().vote_time = vote_time;
         id
     }
 
@@ -246,11 +258,11 @@ impl Group {
             return Ok(self.status());
         }
         let known = self.detector.lock().response_of(id).cloned();
-        self.network.probe(id, known, self.probe_timeout()).await
+        self.network.probe(id, known, (self.id.clone(), self.host.now().0), self.probe_timeout()).await
     }
 
     fn status(&self) -> VoterStatus {
-        let report = self.host.report();
+        let report = if self.has_wrong_clock() { SiteReport::Ineligible } else { self.host.report() };
         let log_end = self.store.log_end().and_then(|stored| self.network.guard.lock().log_end(stored));
         VoterStatus { log_end, ..self.detector().status(report, self.store.last_applied()) }
     }

@@ -1,6 +1,7 @@
 //! Operations that the leader runs for any voter, and the handlers of all requests.
 
 use std::error::Error;
+use std::time::Duration;
 
 use futures::future::select_ok;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -12,6 +13,7 @@ use super::Group;
 use crate::message::{AppendResponse, Operation, Reply, Request, last_log_id};
 use crate::store::Store;
 use crate::{Envelope, GroupState, Response, Types};
+use coffer_rules::{CLOCK_TOLERANCE, VoterId};
 
 type HandlerResult = Result<Reply, Box<dyn Error + Send + Sync>>;
 
@@ -63,7 +65,7 @@ impl Group {
 
     async fn send_to_leader(&self, operation: Operation) -> HandlerResult {
         match self.raft.current_leader().await.ok_or(NO_LEADER)? {
-            leader if leader == self.id => timeout(self.timeout / 2, self.execute(operation)).await?,
+            leader if leader == self.id => timeout(self.network.stretch(self.timeout / 2), self.execute(operation)).await?,
             leader => Ok(self.network.send(&leader, Request::Execute(operation), self.timeout / 2).await?),
         }
     }
@@ -92,13 +94,30 @@ impl Group {
             return Err("the message is for another voter or failover group".to_owned());
         }
         self.network.guard.lock().record_request();
+        if let Some((sender, time_ms)) = envelope.clock {
+            self.compare_clock(sender, time_ms);
+        }
         let reply = self.dispatch(*envelope.request, envelope.known_status).await;
         Ok(Response(Box::new(reply.unwrap_or_else(|error| Reply::Failed(error.to_string())))))
+    }
+
+    /// The response to the same probe has the result, so a primary has no lease before its clock was compared.
+    fn compare_clock(&self, sender: VoterId, time_ms: u64) {
+        let differs = Duration::from_millis(self.host.now().0.abs_diff(time_ms)) > CLOCK_TOLERANCE;
+        let mut detector = self.detector.lock();
+        if differs && detector.voters.contains(&sender) {
+            detector.other_clocks.insert(sender);
+        } else {
+            detector.other_clocks.remove(&sender);
+        }
     }
 
     async fn dispatch(&self, request: Request, known_status: Option<u64>) -> HandlerResult {
         if let Request::PreVote(vote) | Request::Vote(vote) = &request {
             self.network.guard.lock().check_vote(vote.last_log_id)?;
+        }
+        if matches!(request, Request::Vote(_) | Request::Append(_)) {
+            self.network.guard.lock().record_progress();
         }
         match request {
             Request::Probe => Ok(match self.status() {
@@ -111,7 +130,7 @@ impl Group {
             }
             Request::Vote(request) => Ok(Reply::Vote(self.raft.vote(request).await?)),
             Request::Append(heartbeat) if heartbeat.entries.is_empty() => append(&self.raft, heartbeat).await,
-            Request::Execute(operation) => timeout(self.timeout, self.execute(operation)).await?,
+            Request::Execute(operation) => timeout(self.network.stretch(self.timeout), self.execute(operation)).await?,
             Request::Relay(operation) => self.send_to_leader(operation).await,
             request => {
                 // A task, so that the gate stays closed if the sender disconnects.

@@ -110,6 +110,8 @@ fn failover_lines(group: &Value) -> Vec<String> {
         (None, 0) => "ready, loses no acknowledged write".to_owned(),
         (None, seconds) => format!("ready, may lose the writes of the last {seconds}s"),
     };
+    let pause = group["expected_pause_seconds"].as_u64().map(|seconds| format!(", and pauses writes for about {seconds}s"));
+    let state = state + &pause.unwrap_or_default();
     let describe = |voter: &Value| match (voter["reachable"] == true, voter["candidate"] == true) {
         (false, _) => format!("{} (unreachable)", go_text(&voter["id"])),
         (true, true) => format!("{} (candidate)", go_text(&voter["id"])),
