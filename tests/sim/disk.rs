@@ -46,6 +46,8 @@ pub struct Faults {
     pub is_full: bool,
     /// No sync returns before this time of the simulation.
     pub hangs_until: Duration,
+    /// Additional time of each sync.
+    pub sync_delay: Duration,
 }
 
 enum Change {
@@ -299,7 +301,7 @@ impl LogFileSystem for SimDisk {
         let stall = state.faults.stall_permille;
         let micros = state.rng.between(low, high);
         let hang = state.faults.hangs_until.saturating_sub(crate::net::now());
-        Some(hang + Duration::from_micros(if state.rng.permille(stall) { micros * 100 } else { micros }))
+        Some(hang + state.faults.sync_delay + Duration::from_micros(if state.rng.permille(stall) { micros * 100 } else { micros }))
     }
 }
 

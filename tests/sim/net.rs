@@ -115,6 +115,10 @@ struct Inner {
     balanced: BTreeMap<usize, usize>,
     /// When the line from one cluster to another has sent its queue.
     busy_until: BTreeMap<(usize, usize), Duration>,
+    /// Lines that are thinner than their locations for a while: bytes per second, by cluster.
+    rate_limits: BTreeMap<usize, u64>,
+    /// Clusters whose uplinks drop large packets.
+    small_uplinks: BTreeSet<usize>,
     lost: Vec<oneshot::Sender<(Duration, Reply)>>,
 }
 
@@ -134,6 +138,8 @@ impl Net {
             processes: BTreeMap::new(),
             balanced: BTreeMap::new(),
             busy_until: BTreeMap::new(),
+            rate_limits: BTreeMap::new(),
+            small_uplinks: BTreeSet::new(),
             lost: Vec::new(),
         })))
     }
@@ -209,14 +215,35 @@ impl Net {
     /// Occupies the line between two clusters for `bytes`. Returns once the rest of its queue is short, as a socket's buffer does.
     pub async fn transmit(&self, from: HostId, to: HostId, bytes: usize) {
         let sent_at = {
-            let Inner { conditions, busy_until, .. } = &mut *self.inner();
+            let Inner { conditions, busy_until, rate_limits, .. } = &mut *self.inner();
             let Some(line) = conditions.line(from, to).filter(|_| bytes > 0) else { return };
-            let Some(rate) = conditions.location(line.0).rate_to(&conditions.location(line.1)) else { return };
+            let limits = [line.0, line.1].into_iter().filter_map(|cluster| rate_limits.get(&cluster).copied());
+            let Some(rate) = limits.chain(conditions.location(line.0).rate_to(&conditions.location(line.1))).min() else { return };
             let busy_until = busy_until.entry(line).or_default();
             *busy_until = now().max(*busy_until) + Duration::from_micros(bytes as u64 * 1_000_000 / rate);
             *busy_until
         };
         until(sent_at.saturating_sub(QUEUE_MAX)).await;
+    }
+
+    /// Limits the line of `cluster` to bytes per second, or ends that limit.
+    pub fn limit_rate(&self, cluster: usize, rate: Option<u64>) {
+        let limits = &mut self.inner().rate_limits;
+        limits.remove(&cluster);
+        limits.extend(rate.map(|rate| (cluster, rate)));
+    }
+
+    /// Makes the uplink of `cluster` drop large packets, or pass them again.
+    pub fn drop_large_packets(&self, cluster: usize, is_on: bool) {
+        let uplinks = &mut self.inner().small_uplinks;
+        uplinks.remove(&cluster);
+        uplinks.extend(is_on.then_some(cluster));
+    }
+
+    /// Reports whether a message that fills a packet is lost.
+    pub fn drops_large(&self, from: HostId, to: HostId) -> bool {
+        let inner = self.inner();
+        inner.conditions.line(from, to).is_some_and(|(cluster, _)| inner.small_uplinks.contains(&cluster))
     }
 
     /// Cuts the link from one host to another, or restores it.

@@ -12,6 +12,8 @@ use crate::net::{HostId, MessageFate, Net, now, until};
 
 /// Number of messages in flight. Further sends wait.
 const WINDOW: usize = 128;
+/// The largest message that passes an uplink which drops large packets.
+const SMALL_PACKET_BYTES: usize = 1400;
 
 /// Shared state of a connection: the time at which both ends detect that it is broken.
 #[derive(Clone)]
@@ -126,10 +128,10 @@ impl<T: Send + 'static> PipeSender<T> {
         if self.connection.is_broken() {
             return false;
         }
-        if let PipeItem::Item(item) = &item {
-            self.net.transmit(self.from, self.to, (self.size_of)(item)).await;
-        }
-        match self.net.fate(self.from, self.to, self.what) {
+        let bytes = if let PipeItem::Item(item) = &item { (self.size_of)(item) } else { 0 };
+        self.net.transmit(self.from, self.to, bytes).await;
+        let is_too_large = bytes > SMALL_PACKET_BYTES && self.net.drops_large(self.from, self.to);
+        match if is_too_large { MessageFate::Lost } else { self.net.fate(self.from, self.to, self.what) } {
             MessageFate::Arrives(at) => {
                 self.last = self.last.max(at);
                 self.items.send((self.last, item)).await.is_ok()

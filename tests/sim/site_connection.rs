@@ -121,7 +121,8 @@ impl SimConnection {
 
     async fn exchange(&self, request: Request) -> Result<Reply, SiteError> {
         let Wire { net, me, .. } = &self.wire;
-        let fate = if self.tcp.is_broken() { MessageFate::Lost } else { net.fate(*me, self.to, request.name()) };
+        let is_too_large = matches!(&request, Request::Discover(_, state) if state.is_large()) && net.drops_large(*me, self.to);
+        let fate = if self.tcp.is_broken() || is_too_large { MessageFate::Lost } else { net.fate(*me, self.to, request.name()) };
         match fate {
             MessageFate::Arrives(at) => {
                 net.deliver(*me, self.to, at, request).await.ok_or_else(|| SiteError::Unknown("the connection was reset".to_owned()))

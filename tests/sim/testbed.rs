@@ -16,7 +16,8 @@ use futures::TryStreamExt;
 use futures::future::try_join_all;
 use jepsen::operators::script::Script;
 use jepsen::operators::testbed::{
-    BrokerHandler, BrokerRequest, DiskFault, Mode, Position, Request, Response, Role, RowObserver, Scope, SealConfig, SiteState, Testbed,
+    BrokerHandler, BrokerRequest, DiskFault, Mode, PartialFault, Position, Request, Response, Role, RowObserver, Scope, SealConfig,
+    SiteState, Testbed,
 };
 use serde_json::json;
 use tokio::time::sleep;
@@ -251,6 +252,20 @@ impl Testbed for SimulatedSites {
         set_firewalled(true);
         sleep(duration).await;
         set_firewalled(false);
+    }
+
+    fn set_partial_fault(&self, site: usize, fault: PartialFault, is_on: bool) {
+        let Simulation { plan, net, .. } = &*self.world;
+        for host in plan.all_of(site) {
+            match fault {
+                PartialFault::SlowDisk(delay) => {
+                    self.world.slot(host).disk.set_faults(|faults| faults.sync_delay = if is_on { delay } else { Duration::ZERO });
+                }
+                PartialFault::ThinLine(rate) => net.limit_rate(site, is_on.then_some(rate)),
+                PartialFault::OneWay(other) => plan.all_of(other).into_iter().for_each(|to| net.set_firewalled(host, to, is_on)),
+                PartialFault::LargePackets => net.drop_large_packets(site, is_on),
+            }
+        }
     }
 
     fn set_paused(&self, site: usize, is_paused: bool) {

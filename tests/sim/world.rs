@@ -237,8 +237,14 @@ impl Simulation {
     /// Creates the simulation of `plan`. Real files are stored in `folder`.
     pub fn new(plan: Plan, folder: &std::path::Path) -> Arc<Self> {
         let net = Net::new(plan.conditions.clone(), Rng::new(plan.seed, "net"));
-        let faults =
-            Faults { sync_micros: plan.sync_micros, stall_permille: 2, fails_next: false, is_full: false, hangs_until: Duration::ZERO };
+        let faults = Faults {
+            sync_micros: plan.sync_micros,
+            stall_permille: 2,
+            fails_next: false,
+            is_full: false,
+            hangs_until: Duration::ZERO,
+            sync_delay: Duration::ZERO,
+        };
         let slots = plan.hosts.iter().enumerate().map(|(at, host)| Slot {
             id: HostId(at),
             cluster: host.cluster,

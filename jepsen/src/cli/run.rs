@@ -13,7 +13,7 @@ use crate::nemesis::plan::PARTIAL;
 use crate::report;
 use crate::work::run::{RunConfig, Setting, Watch, run};
 use crate::world::topo::Topology;
-use crate::world::{netns, stop};
+use crate::world::{netns, process, stop};
 
 /// Longer than a proxy waits for a failover.
 pub const PROXY_DEADLINE: Duration = Duration::from_secs(60);
@@ -26,7 +26,7 @@ Exit codes: 0 valid, 1 invalid, 2 unknown, 3 no run. The folder of the run has r
 Examples:
   jepsen run --topo 3 --workload register,set --nemesis partition,kill
   jepsen run --topo P3+S3+S3 --protect --round-trip 150 --proxy
-  jepsen run --topo P1+S1+S1 --protect --round-trip 150 --proxy --nemesis slow-disk,one-way,lose-primary --hands 2")]
+  jepsen run --topo P1+S1+S1 --protect --round-trip 150 --proxy --nemesis slow-disk@secondary,one-way,lose-primary --hands 2")]
 pub struct Run {
     /// Number of nodes (1, 3 or 5), or clusters with their roles: a primary, secondaries and DR secondaries (P3+S3, P1+S1+D1).
     #[arg(long, default_value = "3")]
@@ -197,6 +197,8 @@ pub fn execute(config: &RunConfig) -> Result<Verdict, String> {
     );
     let terminal = Terminal::new(config.seconds);
     let verdict = run(&config, &terminal);
+    // A request that still hangs keeps the world from being dropped.
+    process::kill_listed(&config.folder.join("processes"));
     terminal.bar.finish_and_clear();
     if verdict.is_ok() {
         println!("{}", report::write(&report::Run::load(&config.folder)?, &config.folder)?.display());

@@ -47,7 +47,7 @@ pub fn usual_refusal(reply: &Reply) -> bool {
 /// Formats the status and the first error message.
 pub fn explain(reply: &Reply) -> String {
     let message = reply.body["errors"][0].as_str().unwrap_or_default();
-    let message: String = message.chars().take(160).collect();
+    let message: String = message.split_whitespace().flat_map(|word| word.chars().chain([' '])).take(160).collect();
     format!("{} {message}", reply.status).trim_end().to_owned()
 }
 

@@ -106,6 +106,8 @@ struct Kind {
     modes: Vec<Fault>,
     /// Duration in milliseconds, if it differs from the default.
     held_ms: Option<(u64, u64)>,
+    /// The role of the site, if the command line has one.
+    role: Option<String>,
 }
 
 /// Returns the modes of a fault. The most important ones are first, because a short run only has a few.
@@ -178,9 +180,15 @@ impl Plan {
     /// For an unknown name, and for a fault that the topology doesn't allow.
     pub fn new(demand: &Demand, rng: &Rng) -> Result<Self, String> {
         let mut kinds = Vec::new();
-        for kind in &demand.kinds {
-            let held_ms = (kind == "gray").then_some(GRAY_MS).or(PARTIAL.contains(&&**kind).then_some(SITE_FAULT_MS));
-            kinds.push(Kind { modes: modes(kind, &demand.topology)?, held_ms });
+        for name in &demand.kinds {
+            let (kind, role) = name.split_once('@').map_or((&**name, None), |(kind, role)| (kind, Some(role.to_owned())));
+            if role.as_ref().is_some_and(|role| ![PRIMARY, SECONDARY].contains(&&**role) || !is_of_any_site(kind, &demand.topology)) {
+                return Err(format!(
+                    "`{name}`: a partial fault, `isolate` or `power-off` of several sites may end in @primary or @secondary"
+                ));
+            }
+            let held_ms = (kind == "gray").then_some(GRAY_MS).or(PARTIAL.contains(&kind).then_some(SITE_FAULT_MS));
+            kinds.push(Kind { modes: modes(kind, &demand.topology)?, held_ms, role });
         }
         let (losses, others): (Vec<&Kind>, Vec<&Kind>) = kinds.iter().partition(|kind| kind.modes == [Fault::LosePrimary]);
         let count = demand.hands.min(others.len());
@@ -206,6 +214,10 @@ impl Plan {
     }
 }
 
+fn is_of_any_site(kind: &str, topology: &Topology) -> bool {
+    topology.has(Part::Secondary) && (PARTIAL.contains(&kind) || matches!(kind, "isolate" | "power-off"))
+}
+
 fn schedule(kinds: &[&Kind], demand: &Demand, rng: &mut Rng) -> Vec<ScheduledFault> {
     let mut acts = Vec::new();
     let mut turns: Vec<usize> = kinds.iter().map(|kind| if demand.seconds < 120 { 0 } else { rng.index(kind.modes.len()) }).collect();
@@ -217,7 +229,7 @@ fn schedule(kinds: &[&Kind], demand: &Demand, rng: &mut Rng) -> Vec<ScheduledFau
             rng.shuffle(&mut order);
         }
         let Some(number) = order.pop() else { return acts };
-        let Kind { modes, held_ms } = kinds[number];
+        let Kind { modes, held_ms, role } = kinds[number];
         let fault = modes[turns[number] % modes.len()].clone();
         turns[number] += 1;
         let for_ms = match (held_ms, &fault) {
@@ -230,7 +242,7 @@ fn schedule(kinds: &[&Kind], demand: &Demand, rng: &mut Rng) -> Vec<ScheduledFau
         if acts.len() >= kinds.len() && now + takeover_ms + for_ms > demand.seconds * 1000 {
             return acts;
         }
-        let cluster = cluster(&fault, &demand.topology, rng);
+        let cluster = role.clone().unwrap_or_else(|| cluster(&fault, &demand.topology, rng));
         acts.push(ScheduledFault { at_ms: now + takeover_ms / 4, for_ms, cluster, fault, dice: rng.next_u64() >> 1, is_spare: false });
         now += takeover_ms + for_ms + rng.between(3000, 7000);
     }
@@ -295,8 +307,9 @@ mod tests {
 
     #[test]
     fn the_primary_is_lost_during_another_fault() {
-        let plan = Plan::new(&demand("P1+S1+S1", &["lose-primary", "slow-disk"], 1, 1), &Rng::new(1)).unwrap();
+        let plan = Plan::new(&demand("P1+S1+S1", &["lose-primary", "slow-disk@secondary"], 1, 1), &Rng::new(1)).unwrap();
         let (slow, loss) = (&plan.hands[0][0], &plan.hands[1][0]);
+        assert_eq!((&*slow.cluster, &*loss.cluster), (SECONDARY, PRIMARY));
         assert!(loss.fault == Fault::LosePrimary && (slow.at_ms..slow.at_ms + slow.for_ms).contains(&loss.at_ms), "{plan:?}");
     }
 

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::core::{Rng, Value};
+use crate::operators::testbed::PartialFault;
 use crate::world::node::{Node, PORT};
 use crate::world::rule::Rule;
 use crate::world::switch::Pair;
@@ -74,14 +75,12 @@ impl SiteFault {
             Self::SlowDisk => {
                 return change_preload(&nodes, |preload| preload.delay_syncs(SYNC_DELAY), |preload| preload.delay_syncs(Duration::ZERO));
             }
-            Self::ThinLine => both_ways(&Rule { rate: THIN_LINE_RATE, ..Rule::default() }),
+            Self::ThinLine => network_rules(world, site, PartialFault::ThinLine(THIN_LINE_RATE)),
             Self::OneWay => {
                 what = Value::text(format!("{cluster}>{}", world.clusters[other].name));
-                world.line(site, other, &Rule { blocked_port: Some(PORT + 1), ..Rule::default() })
+                network_rules(world, site, PartialFault::OneWay(other))
             }
-            Self::LargePackets => {
-                world.lines(&Rule { packet_bytes_max: Some(PACKET_BYTES_MAX), ..Rule::default() }, |from, _| from == site)
-            }
+            Self::LargePackets => network_rules(world, site, PartialFault::LargePackets),
             Self::Stall => {
                 let rule = Rule::distance(STALL * 2);
                 [both_ways(&rule), with_clients(&nodes, &rule)].concat()
@@ -96,6 +95,20 @@ impl SiteFault {
             context.network.remove(number);
             Ok(Value::Nil)
         }))
+    }
+}
+
+/// Returns the rules of a partial fault of the site with this number.
+pub fn network_rules(world: &World, site: usize, fault: PartialFault) -> Vec<(Pair, Rule)> {
+    let open = Rule::default();
+    match fault {
+        PartialFault::SlowDisk(_) => Vec::new(),
+        PartialFault::ThinLine(rate) => world.lines(&Rule { rate, ..open }, |from, to| from == site || to == site),
+        PartialFault::OneWay(other) => {
+            let port = world.balancers.get(other).map_or(PORT + 1, |balancer| balancer.address.port());
+            world.line(site, other, &Rule { blocked_port: Some(port), ..open })
+        }
+        PartialFault::LargePackets => world.lines(&Rule { packet_bytes_max: Some(PACKET_BYTES_MAX), ..open }, |from, _| from == site),
     }
 }
 

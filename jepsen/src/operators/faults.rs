@@ -17,7 +17,7 @@ impl Sites {
         self.ledger().reachable_since[site].is_some()
     }
 
-    fn set_intact(&self, site: usize, is_intact: bool) {
+    pub fn set_intact(&self, site: usize, is_intact: bool) {
         self.ledger().reachable_since[site] = is_intact.then(|| self.now());
     }
 

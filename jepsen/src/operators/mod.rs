@@ -20,6 +20,7 @@ mod keys;
 mod ledger;
 mod mounts;
 mod oracle;
+mod partial;
 mod register;
 mod roles;
 mod root_credential;
@@ -216,6 +217,7 @@ impl Sites {
             Action::SilenceBroker => self.silence_broker(rng),
             Action::LoseTarget => self.lose_target(rng).await,
             Action::LosePrimary => self.lose_primary(rng).await,
+            Action::LoseReadyPrimary => self.lose_ready_primary(rng).await,
             Action::RollBackSite => self.roll_back_site(rng).await,
             Action::Wait => {
                 tokio::time::sleep(Duration::from_secs(rng.between(5, 25))).await;

@@ -15,6 +15,8 @@ macro_rules! actions {
         pub enum Action {
             $($(#[$doc])* $action,)*
             $($(#[$fault_doc])* $fault,)*
+            /// Partial faults begin. If a site still reports `ready`, the primary is lost, and writes must resume in time.
+            LoseReadyPrimary,
         }
 
         impl Action {
@@ -123,6 +125,10 @@ const FIRST_PORTABLE_SEED: u64 = 500_000;
 /// From this seed on, the set keeps a history, and the three kinds repeat again.
 const FIRST_HISTORY_SEED: u64 = 800_000;
 
+/// From this seed on, unattended scripts have only partial faults, and the loss of the primary during them.
+const FIRST_PARTIAL_SEED: u64 = 2_000_000;
+const PARTIAL_STEPS: usize = 6;
+
 /// Actions that automatic failover makes unnecessary.
 const MANUAL_FAILOVERS: [Action; 8] = [
     Action::Demote,
@@ -222,6 +228,12 @@ impl Script {
     /// Draws the script of `seed`. Each seed enables a random subset of the actions, and repeats one pair of them often. Consecutive seeds
     /// go through all pairs.
     pub fn of(seed: u64) -> Self {
+        if seed >= FIRST_PARTIAL_SEED {
+            let mut script = Self { seed, ..Self::of(FIRST_UNATTENDED_SEED + seed % (FIRST_CONTESTED_SEED - FIRST_UNATTENDED_SEED)) };
+            script.steps.truncate(PARTIAL_STEPS);
+            script.steps.iter_mut().for_each(|step| step.action = Action::LoseReadyPrimary);
+            return script;
+        }
         let mut rng = Rng::new(seed).fork("script");
         let count = Action::ALL.len() as u64;
         let focus = [seed % count, (seed + seed / count) % count].map(|at| Action::ALL[at as usize].0);

@@ -111,6 +111,19 @@ pub enum DiskFault {
     Hanging,
 }
 
+/// A fault that leaves a site running, and lets small messages pass.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PartialFault {
+    /// Each sync takes this long.
+    SlowDisk(Duration),
+    /// The site's line has this many bytes per second.
+    ThinLine(u64),
+    /// The site with this number rejects the site's calls, but can call it.
+    OneWay(usize),
+    /// The site's uplink drops large packets.
+    LargePackets,
+}
+
 /// A request to the API.
 #[derive(Clone, Debug, Default)]
 pub struct Request {
@@ -224,6 +237,8 @@ pub trait Testbed: Send + Sync + 'static {
     fn set_link(&self, from: usize, to: usize, is_cut: bool);
     /// Blocks the connections of other sites to this one, but not those that it opens. Returns when the fault has ended.
     async fn close_firewall(&self, site: usize, duration: Duration);
+    /// Begins or ends a partial fault of a site.
+    fn set_partial_fault(&self, site: usize, fault: PartialFault, is_on: bool);
     /// Pauses or resumes all nodes of a site, with their clocks.
     fn set_paused(&self, site: usize, is_paused: bool);
     /// Injects a fault into nodes of a site that loses no acknowledged write. Returns when it has ended.

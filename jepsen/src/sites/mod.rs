@@ -19,9 +19,12 @@ use tokio::time::sleep;
 use crate::client::http::{self, Connection};
 use crate::core::Rng;
 use crate::nemesis::network::Network;
+use crate::nemesis::site::network_rules;
 use crate::nemesis::{copy_disks, erase_contents, restore_disks};
 use crate::operators::script::Script;
-use crate::operators::testbed::{BrokerHandler, DiskFault, Request, Response, RowObserver, Scope, SealConfig, SiteState, Testbed};
+use crate::operators::testbed::{
+    BrokerHandler, DiskFault, PartialFault, Request, Response, RowObserver, Scope, SealConfig, SiteState, Testbed,
+};
 use crate::world::cluster::{Cluster, LONG};
 use crate::world::node::{Node, PORT};
 use crate::world::replicate::until;
@@ -50,6 +53,8 @@ pub struct RealSites {
     cuts: Mutex<BTreeMap<(usize, usize), u64>>,
     /// The rules that silence the machines that are off, by link.
     silenced: Mutex<BTreeMap<usize, u64>>,
+    /// The network rules of partial faults, by site.
+    partial_faults: Mutex<BTreeMap<(usize, PartialFault), u64>>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -103,6 +108,7 @@ impl RealSites {
             unseal_keys: Arc::default(),
             cuts: Mutex::default(),
             silenced: Mutex::default(),
+            partial_faults: Mutex::default(),
         })
     }
 
@@ -255,6 +261,16 @@ impl Testbed for RealSites {
         let installed = self.network.install(rules);
         sleep(duration).await;
         self.network.remove(installed);
+    }
+
+    fn set_partial_fault(&self, site: usize, fault: PartialFault, is_on: bool) {
+        if let PartialFault::SlowDisk(delay) = fault {
+            let delay = if is_on { delay } else { Duration::ZERO };
+            self.cluster(site).nodes.iter().for_each(|node| node.preload().iter().for_each(|preload| preload.delay_syncs(delay)));
+        }
+        let mut installed = lock(&self.partial_faults);
+        installed.remove(&(site, fault)).into_iter().for_each(|rules| self.network.remove(rules));
+        installed.extend(is_on.then(|| ((site, fault), self.network.install(network_rules(&self.world, site, fault)))));
     }
 
     fn set_paused(&self, site: usize, is_paused: bool) {

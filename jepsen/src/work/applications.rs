@@ -141,8 +141,12 @@ impl Workload for Applications {
         for folder in (0..self.count).map(|slot| slot.to_string()).chain(["shared".to_owned()]) {
             (0..KEYS).for_each(|key| read(actor, &token, &format!("{folder}/{key}"), false));
         }
+        // Faults may have prevented all of these in a short run.
+        self.spend_secret_id(actor);
+        self.spend_secret_id(actor);
+        revoke(actor, &token);
         let shared_tokens = lock(&self.state).shared_tokens.clone();
-        for token in &shared_tokens {
+        for token in shared_tokens.iter().chain([&token]) {
             call(actor, "verify", token, false, Request::new("GET", "auth/token/lookup-self"), |_| Ok(Value::Nil));
         }
     }
@@ -209,7 +213,7 @@ impl Applications {
                 let token = self.log_in(actor, 1);
                 lock(&self.state).shared_tokens.extend(token);
             }
-            (1, Some(token)) => call(actor, "revoke", token, false, Request::new("PUT", "auth/token/revoke-self"), |_| Ok(Value::Nil)),
+            (1, Some(token)) => revoke(actor, token),
             (2..10, Some(token)) => self.write(actor, token, &key),
             (10..16, _) => read(actor, session, &key, true),
             _ => self.spend_secret_id(actor),
@@ -247,6 +251,10 @@ impl Applications {
 
 fn login_request(login: Json) -> Request {
     Request::new("PUT", "auth/approle/login").with_body(login)
+}
+
+fn revoke(actor: &mut Actor<'_>, token: &Token) {
+    call(actor, "revoke", token, false, Request::new("PUT", "auth/token/revoke-self"), |_| Ok(Value::Nil));
 }
 
 fn read(actor: &mut Actor<'_>, token: &Token, key: &str, is_linearizable: bool) {

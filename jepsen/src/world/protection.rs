@@ -28,8 +28,7 @@ pub fn mount(world: &World) -> Result<(), String> {
 /// If the settings are refused, or the set doesn't become ready.
 pub fn enable(world: &World) -> Result<(), String> {
     let settings = json!({ "durability": "sync-strict", "auto_failover": true, "portable": true });
-    let response = world.first().must("sys/replication/config", &settings)?;
-    response["warnings"].as_array().into_iter().flatten().for_each(|warning| println!("  warning: {warning}"));
+    world.first().must("sys/replication/config", &settings)?;
     wait_until_ready(world)?;
     world.clusters.iter().try_for_each(replicate::log_in)
 }

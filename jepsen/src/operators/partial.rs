@@ -1,0 +1,85 @@
+//! Promise 7 under partial faults: if any site reports `ready`, the primary may be lost at that moment.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::Sites;
+use super::testbed::PartialFault;
+use crate::core::Rng;
+use crate::nemesis::failover::{PAUSE_MAX, REPORT_AGE};
+
+const ATTEMPT_INTERVAL: Duration = Duration::from_millis(250);
+const BACKLOG_SECRETS: u64 = 24;
+const BACKLOG_SECRET_BYTES: usize = 32 << 10;
+
+impl Sites {
+    pub async fn lose_ready_primary(self: &Arc<Self>, rng: &mut Rng) -> Option<()> {
+        let primary = self.heal().await?;
+        let faults = Vec::from_iter((0..rng.between(1, 2)).filter_map(|_| self.draw_partial_fault(rng)));
+        for (site, fault) in &faults {
+            self.testbed.trace(format_args!("site {site} has {fault:?}"));
+            self.set_intact(*site, false);
+            self.testbed.set_partial_fault(*site, *fault, true);
+        }
+        let mut backlog = JoinSet::new();
+        for number in 0..rng.below(BACKLOG_SECRETS) {
+            let (sites, body) = (self.clone(), json!({ "data": { "value": "x".repeat(BACKLOG_SECRET_BYTES) } }));
+            backlog.spawn(async move { sites.post(primary, &format!("register/data/backlog-{number}"), body).await });
+        }
+        sleep(REPORT_AGE + Duration::from_millis(rng.below(10_000))).await;
+        let result = self.check_claim(&faults).await;
+        for (site, fault) in faults {
+            self.testbed.set_partial_fault(site, fault, false);
+            self.set_intact(site, self.is_up(site));
+        }
+        result
+    }
+
+    fn draw_partial_fault(&self, rng: &mut Rng) -> Option<(usize, PartialFault)> {
+        let site = self.pick(rng, |_| true)?;
+        let faults = [
+            PartialFault::SlowDisk(Duration::from_millis(rng.between(50, 1200))),
+            PartialFault::ThinLine(*rng.choose(&[32_000, 62_500, 250_000])),
+            PartialFault::OneWay(self.pick(rng, |other| other != site)?),
+            PartialFault::LargePackets,
+        ];
+        Some((site, *rng.choose(&faults)))
+    }
+
+    /// Returns `None` if no site reports `ready`.
+    async fn check_claim(self: &Arc<Self>, faults: &[(usize, PartialFault)]) -> Option<()> {
+        for site in self.all() {
+            let claim = self.group_status(site).await;
+            if claim["ready"] == true {
+                let lost = self.primary()?;
+                self.stop(lost).await;
+                if timeout(PAUSE_MAX, self.write_until_accepted(lost)).await.is_err() {
+                    let example =
+                        format!("site {site} reported {claim} with {faults:?}, and site {lost} was lost: {}", self.statuses().await);
+                    self.violate("7: a set that is ready survives the loss of its primary", example);
+                }
+                return Some(());
+            }
+        }
+        None
+    }
+
+    /// Attempts overlap, so that one that hangs delays no other.
+    async fn write_until_accepted(self: &Arc<Self>, lost: usize) {
+        let mut attempts = JoinSet::new();
+        for number in 0_u64.. {
+            for site in self.all().filter(|site| *site != lost && self.accepts_shared_writes(*site)) {
+                let (sites, path) = (self.clone(), format!("register/data/attempt-{number}"));
+                attempts.spawn(async move { sites.post(site, &path, json!({ "data": {} })).await.is_ok() });
+            }
+            sleep(ATTEMPT_INTERVAL).await;
+            if std::iter::from_fn(|| attempts.try_join_next()).any(|attempt| attempt.unwrap_or(false)) {
+                return;
+            }
+        }
+    }
+}
