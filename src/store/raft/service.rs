@@ -233,6 +233,7 @@ pub async fn start(
     let receiver = GatedReceiver {
         raft: raft.clone(),
         log: log_control.clone(),
+        applied: last_applied.clone(),
         addresses: addresses.clone(),
         fence: Arc::new(Fence { raft: raft.clone(), log: log_control.clone(), said: LogRateLimit::default() }),
         release_gate: release_gate.clone(),

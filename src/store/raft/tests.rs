@@ -14,9 +14,10 @@ use openraft::raft::{VoteRequest, VoteResponse};
 use parking_lot::Mutex;
 
 use super::apply::adapter::stored_state;
+use super::network::receiver::UNAPPLIED_BYTES_MAX;
 use super::network::transport::RaftRpc;
 use super::network::wire::{decode, encode_vote_request};
-use super::testing::{Group, MessageDirection, StateLocation, member, options, put, wait_until, write};
+use super::testing::{Group, MessageDirection, Node, StateLocation, member, options, put, wait_until, write};
 use super::types::{Types, Vote, log_id as id};
 use super::{CommitError, Consensus, MembershipError, RaftConfig, StartError};
 use coffer_types::{NodeId, Term};
@@ -88,6 +89,23 @@ async fn a_leader_that_cannot_apply_serves_reads_and_no_follower_is_ahead_of_it(
     wait_until(follower, |status| status.applied.0 >= first + 2).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_follower_accepts_entries_only_as_fast_as_it_applies_them() {
+    let group = Group::of_three(StateLocation::Memory, |_| {}).await;
+    let at = group.leader(None).await;
+    let (leader, follower) = (&group.nodes[at], &group.nodes[(at + 1) % 3]);
+    let last_index = |node: &Node| node.raft().openraft().metrics().borrow_watched().last_log_index.unwrap();
+    let (first, limit) = (last_index(leader), UNAPPLIED_BYTES_MAX >> 20);
+    follower.held.0.store(true, Ordering::Release);
+    for _ in 0..3 * limit {
+        leader.raft().propose(&put("large", &"x".repeat(1 << 20))).await.unwrap();
+    }
+    let accepted = last_index(follower).saturating_sub(first);
+    follower.held.0.store(false, Ordering::Release);
+    assert!(accepted < 2 * limit, "{accepted} MiB");
+    group.check_same().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_is_behind_or_cut_off_rejects_reads() {
     let group = Group::of_three(StateLocation::Memory, |_| {}).await;
@@ -111,30 +129,6 @@ async fn a_follower_that_is_behind_or_cut_off_rejects_reads() {
         tokio::time::timeout(Duration::from_secs(20), reads_again).await.unwrap();
         assert!(group.nodes[at].has("c"));
     }
-}
-
-/// Heartbeats may take longer than their interval. If they timed out earlier, none would ever succeed on slow connections, and an idle
-/// leader would lose its lease.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_works_if_round_trips_exceed_the_heartbeat_interval() {
-    let group = Group::of_three(StateLocation::Memory, |_| {}).await;
-    group.wires.lock().all_take = Duration::from_millis(120);
-    let leader = group.leader(None).await;
-    write(&group.nodes[leader], "a").await;
-    tokio::time::sleep(Duration::from_secs(3)).await;
-    assert!(group.nodes[leader].raft().status().borrow().is_leader);
-    write(&group.nodes[leader], "b").await;
-    group.nodes[leader].raft().read_barrier().await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_is_elected_just_below_the_longest_round_trip() {
-    let mut group = Group::of_three(StateLocation::Memory, |_| {}).await;
-    let old = group.leader(None).await;
-    // The limit is five sixths of the shortest election timeout.
-    group.wires.lock().all_take = Duration::from_millis(240);
-    group.crash(old).await;
-    assert_ne!(group.leader(Some(old)).await, old);
 }
 
 /// Happens when a leader's disk hangs while the others commit, and its process stops after flushing the state.
@@ -445,7 +439,7 @@ async fn a_node_that_crashed_after_installing_a_snapshot_takes_its_own_at_startu
     group.check_same().await;
 }
 
-async fn wait_for_snapshot(node: &super::testing::Node, from: u64) {
+async fn wait_for_snapshot(node: &Node, from: u64) {
     let is_there = move |now: &openraft::RaftMetrics<super::types::Types>| now.snapshot.is_some_and(|id| id.index >= from);
     node.raft().openraft().wait(Some(Duration::from_secs(20))).metrics(is_there, "a snapshot").await.unwrap();
 }

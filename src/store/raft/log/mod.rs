@@ -110,6 +110,15 @@ impl LogControl {
         self.shared.state().committed
     }
 
+    /// Returns the size of the committed entries after `applied`, in bytes.
+    pub fn unapplied_bytes(&self, applied: Option<LogId>) -> u64 {
+        let state = self.shared.state();
+        let next = applied.map_or(0, |id| id.index + 1);
+        let skip = usize::try_from(next.saturating_sub(state.first())).unwrap_or(usize::MAX);
+        let committed = state.kept.iter().skip(skip).take_while(|kept| Some(kept.slot.id) <= state.committed);
+        committed.map(|kept| u64::from(kept.slot.len)).sum()
+    }
+
     /// Reports whether the log has all entries after `from`, up to and including `to`.
     pub fn contains_range(&self, from: Option<LogId>, to: LogId) -> bool {
         let state = self.shared.state();

@@ -13,11 +13,12 @@ use std::sync::{Arc, OnceLock};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
+use futures::future::OptionFuture;
 use futures::stream::{self, BoxStream};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, AppendError, SnapshotResponse, TransferLeaderRequest, VoteRequest};
 use parking_lot::Mutex;
-use tokio::sync::{Mutex as AsyncMutex, Notify, OwnedRwLockReadGuard, RwLock};
+use tokio::sync::{Mutex as AsyncMutex, Notify, OwnedRwLockReadGuard, RwLock, watch};
 use tokio::time::Instant;
 
 use super::addresses::Addresses;
@@ -38,13 +39,18 @@ use crate::metrics;
 use crate::recovery::fence::Fence;
 use crate::recovery::unrecovered_writes::{self, RecoveryPoint, RecoveryPointRequest};
 use crate::release::ReleaseGate;
-use crate::types::{Snapshot, Types};
+use crate::types::{LogId, Snapshot, Types};
 use coffer_types::{NodeId, release};
+
+/// Size of the committed entries that may wait to be applied, in bytes. openraft reads all of them into memory at once.
+pub const UNAPPLIED_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// Handles messages of the other nodes.
 pub struct GatedReceiver {
     pub raft: openraft::Raft<Types, StateMachine>,
     pub log: LogControl,
+    /// The last entry that this node has applied.
+    pub applied: watch::Receiver<Option<LogId>>,
     pub addresses: Addresses,
     pub fence: Arc<Fence>,
     pub release_gate: Arc<ReleaseGate>,
@@ -84,6 +90,11 @@ impl Drop for Release {
     fn drop(&mut self) {
         self.0.lock().take();
     }
+}
+
+/// Back-pressure. Only committed entries count: the others can't be applied before further messages arrive.
+async fn wait_for_capacity(log: LogControl, mut applied: watch::Receiver<Option<LogId>>) {
+    let _ = applied.wait_for(|applied| log.unapplied_bytes(*applied) <= UNAPPLIED_BYTES_MAX).await;
 }
 
 impl GatedReceiver {
@@ -178,6 +189,7 @@ impl Receiver for GatedReceiver {
         let (gate, held, leader_last_seen) = (self.gate.clone(), guards.clone(), self.leader_last_seen.clone());
         let (fence, catch_up, refused) = (self.fence.clone(), self.catch_up.clone(), Arc::new(OnceLock::new()));
         let (refusal, mut admitted) = (refused.clone(), None);
+        let (log, applied) = (self.log.clone(), self.applied.clone());
         let requests = messages
             .map(|message| {
                 decode_append(message)
@@ -199,9 +211,11 @@ impl Receiver for GatedReceiver {
             })
             .then(move |request| {
                 let (gate, held) = (gate.clone(), held.clone());
+                let capacity = (!request.entries.is_empty()).then(|| wait_for_capacity(log.clone(), applied.clone()));
                 leader_last_seen.touch();
                 let at = Instant::now();
                 async move {
+                    OptionFuture::from(capacity).await;
                     let guard = if request.entries.is_empty() { None } else { Some(gate.read_owned().await) };
                     if let Some(guards) = &mut *held.lock() {
                         guards.push_back(PendingAppend { at, guard });

@@ -1,4 +1,4 @@
-//! Tests of the leadership transfer to a node with faster connections.
+//! Tests of slow connections, and of the leadership transfer to a node with faster ones.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -6,6 +6,30 @@ use std::time::Duration;
 use crate::Consensus;
 use crate::log::hooked_disk::hooked_disk;
 use crate::testing::{Group, StateLocation, wait_until, write};
+
+/// Heartbeats may take longer than their interval. If they timed out earlier, none would ever succeed on slow connections, and an idle
+/// leader would lose its lease.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_group_works_if_round_trips_exceed_the_heartbeat_interval() {
+    let group = Group::of_three(StateLocation::Memory, |_| {}).await;
+    group.wires.lock().all_take = Duration::from_millis(120);
+    let leader = group.leader(None).await;
+    write(&group.nodes[leader], "a").await;
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    assert!(group.nodes[leader].raft().status().borrow().is_leader);
+    write(&group.nodes[leader], "b").await;
+    group.nodes[leader].raft().read_barrier().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_is_elected_just_below_the_longest_round_trip() {
+    let mut group = Group::of_three(StateLocation::Memory, |_| {}).await;
+    let old = group.leader(None).await;
+    // The limit is five sixths of the shortest election timeout.
+    group.wires.lock().all_take = Duration::from_millis(240);
+    group.crash(old).await;
+    assert_ne!(group.leader(Some(old)).await, old);
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_with_slow_connections_publishes_a_transfer_target() {
