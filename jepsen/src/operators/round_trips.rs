@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -18,6 +18,7 @@ use super::testbed::{Request, Response};
 const RUNS: u32 = 2;
 /// Longer than the work that an earlier request leaves behind.
 const SETTLE_TIME: Duration = Duration::from_millis(1300);
+const RIVAL_REQUESTS: u32 = 4;
 const LOGIN: &str = "auth/approle/login";
 
 #[derive(Clone, Copy)]
@@ -29,6 +30,7 @@ enum Operation {
     LaterLogin,
     SingleUseLogin,
     CountedLogins,
+    ContendedLogin,
     RejectedLogin,
     CreateToken,
     RenewToken,
@@ -42,7 +44,7 @@ enum Operation {
 }
 
 /// With their names in the manual.
-const OPERATIONS: [(Operation, &str); 17] = [
+const OPERATIONS: [(Operation, &str); 18] = [
     (Operation::Read, "read, also of your own write"),
     (Operation::ConsistentRead, "read with `X-Coffer-Consistency: primary`"),
     (Operation::Write, "write"),
@@ -50,6 +52,7 @@ const OPERATIONS: [(Operation, &str); 17] = [
     (Operation::LaterLogin, "later login"),
     (Operation::SingleUseLogin, "login with a single-use secret ID"),
     (Operation::CountedLogins, "sixteen concurrent logins with one counted secret ID"),
+    (Operation::ContendedLogin, "login with a counted secret ID that another site uses too"),
     (Operation::RejectedLogin, "rejected login"),
     (Operation::CreateToken, "token creation"),
     (Operation::RenewToken, "token renewal"),
@@ -159,8 +162,16 @@ impl<'s> Client<'s> {
         }
         let concurrent = if matches!(operation, Operation::CountedLogins) { 16 } else { 1 };
         let began = self.sites.now();
-        let responses = join_all((0..concurrent).map(|_| self.sites.testbed.send(self.site, request.clone()))).await;
-        let elapsed = self.sites.now() - began;
+        let measured = async {
+            let responses = join_all((0..concurrent).map(|_| self.sites.testbed.send(self.site, request.clone()))).await;
+            (responses, self.sites.now() - began)
+        };
+        let rival = async {
+            if matches!(operation, Operation::ContendedLogin) {
+                self.repeat_at_other_site(&request).await;
+            }
+        };
+        let ((responses, elapsed), ()) = join(measured, rival).await;
 
         let is_expected = |response: &Response| match operation {
             Operation::RejectedLogin => response.status == 400,
@@ -172,6 +183,12 @@ impl<'s> Client<'s> {
         let locations = &self.sites.script.locations;
         let round_trip = locations[0].delay_to(&locations[1]) * 2;
         Ok(elapsed.as_millis() / round_trip.as_millis())
+    }
+
+    async fn repeat_at_other_site(&self, request: &Request) {
+        for _ in 0..RIVAL_REQUESTS {
+            self.sites.testbed.send(1 - self.site, request.clone()).await;
+        }
     }
 
     fn write(&self) -> Request {
@@ -196,7 +213,7 @@ impl<'s> Client<'s> {
             }
             Operation::LaterLogin => self.login("unlimited", json!({})).await?,
             Operation::SingleUseLogin => self.login("counted", json!({ "num_uses": 1 })).await?,
-            Operation::CountedLogins => self.login("counted", json!({})).await?,
+            Operation::CountedLogins | Operation::ContendedLogin => self.login("counted", json!({})).await?,
             Operation::RejectedLogin => Request::new("POST", LOGIN, "", json!({ "role_id": "unknown", "secret_id": "wrong" })),
             Operation::CreateToken => create_token,
             Operation::RenewToken => self.post("auth/token/renew-self", json!({})),

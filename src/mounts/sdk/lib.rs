@@ -48,6 +48,7 @@ pub mod toolkit;
 pub mod tools;
 pub mod totp;
 pub mod undo;
+pub mod uses;
 mod version_change;
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod x509_v1;

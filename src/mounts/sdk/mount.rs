@@ -60,6 +60,8 @@ pub struct EngineKind {
     /// Merges the values of a row that two primaries have written concurrently: this cluster's, and one that is handed over. `None` if they
     /// conflict.
     pub merge: fn(row: &str, ours: &[u8], theirs: &[u8]) -> Option<Secret<Vec<u8>>>,
+    /// Merges the uses of a credential that a login at a secondary has spent with those of other sites. `None` if they conflict.
+    pub merge_uses: fn(row: &str, crate::uses::ChangedRow<'_>) -> Option<Secret<Vec<u8>>>,
     /// Reports whether a row, such as a credential, stays deleted if one of two primaries has deleted it, whatever the other has written.
     pub deletion_wins: fn(row: &str) -> bool,
     /// Updates derived rows, in the transaction that writes a row which another cluster has handed over.
@@ -105,6 +107,7 @@ impl EngineKind {
             secrets_survive_move: false,
             api_path,
             merge: |_, _, _| None,
+            merge_uses: |_, _| None,
             deletion_wins: |_| false,
             after_hand_over: |_, _, _| {},
             history: &[],

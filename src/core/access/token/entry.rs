@@ -8,6 +8,7 @@ use crate::access::Origin;
 use crate::access::ttl::TtlTerms;
 use crate::base::keys;
 use coffer_barrier::{BarrierError, Txn};
+use coffer_sdk::uses::CountedCredential;
 use coffer_types::{NamespaceId, Timestamp, Ttl};
 
 /// Token entry, as stored at [`keys::token`], or inside a batch token.
@@ -104,6 +105,16 @@ pub struct TokenEntry {
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
+}
+
+impl CountedCredential for TokenEntry {
+    fn uses_mut(&mut self) -> &mut u32 {
+        &mut self.num_uses
+    }
+
+    fn equals_except_uses(&self, other: &Self) -> bool {
+        *self == Self { num_uses: self.num_uses, ..other.clone() }
+    }
 }
 
 impl TokenEntry {

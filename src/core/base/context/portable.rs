@@ -33,7 +33,7 @@ impl NodeContext {
         let Ok(sites) = self.sites() else { return Placement::Local };
         if mount.scope != Scope::Shared || !sites.issues_portable(mount.id.as_str()) {
             Placement::Local
-        } else if txn.allows_portable() && !sites.is_cut_off() {
+        } else if txn.allows_portable() && !sites.is_cut_off() && !self.may_have_wrong_clock() {
             Placement::Portable
         } else {
             Placement::Fallback
@@ -167,10 +167,11 @@ impl NodeContext {
         row_lock: &mut RowLockGuard,
     ) -> Result<Commit, WriteError> {
         self.prove_term(term).await?;
+        // Only the primary judges the shared rows: it may merge a change that would be a conflict here.
+        let part = txn.take_shared();
         if !txn.is_current_in(&*self.store.reader())? {
             return Ok(Commit::Retry(Cause::RowChanged));
         }
-        let part = txn.take_shared();
         // New rows that no client has learned of only expire. A request that has spent a use must not run again.
         let mut may_retry = true;
         for (key, _) in &part.written {

@@ -144,6 +144,9 @@ pub struct SharedWrites {
     pub read: Vec<(String, Option<String>)>,
     /// Paths, with the plaintext in base64 unless the row is deleted.
     pub written: Vec<(String, Option<String>)>,
+    /// Paths of which only uses are spent, with the plaintext that was read, in base64. A primary that ignores them reports a conflict.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub counted: Vec<(String, String)>,
     pub durability: Durability,
     pub needs_confirmation: bool,
 }

@@ -1,6 +1,7 @@
 //! Optimistic concurrency between sites: the primary commits a secondary's writes if the rows that it has read are unchanged.
 //!
 //! Revisions differ between clusters, but ciphertexts don't, and each write has a new nonce. So their hashes are the preconditions.
+//! Uses of a token or a secret ID are subtracted instead: otherwise the primary's clients would starve those of a distant site.
 //!
 //! | Step | After a failure in this step |
 //! | --- | --- |
@@ -18,9 +19,11 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::call::{CommitResult, Replied, SharedWrites};
 use super::sites::Sites;
-use crate::base::{CommitError, Footprint, NodeState, RemoteCommit, RequestError, SiteSet as _, WriteError, identity_keys, portable};
+use crate::access::token::TokenEntry;
+use crate::base::{CommitError, Footprint, NodeState, RemoteCommit, RequestError, SiteSet as _, WriteError, identity_keys, keys, portable};
 use crate::set::CallError;
-use coffer_barrier::{BarrierError, SharedPart, Txn, Write};
+use coffer_barrier::{BarrierError, SharedPart, Txn, Write, decrypt_value};
+use coffer_sdk::uses::ChangedRow;
 use coffer_sdk::{EngineError, MountClass};
 use coffer_shipping::RowFilter as _;
 use coffer_storage::ReadView;
@@ -37,19 +40,32 @@ fn version_of(ciphertext: &[u8]) -> String {
     blake3::hash(ciphertext).to_string()
 }
 
-impl SharedWrites {
-    fn new(part: SharedPart, view: &dyn ReadView, needs_confirmation: bool) -> Result<Self, EngineError> {
+fn decode(text: &str) -> Result<Secret<Vec<u8>>, EngineError> {
+    STANDARD.decode(text).map(Secret::new).map_err(|_| EngineError::invalid("a value must be in base64"))
+}
+
+impl Sites {
+    /// `view` has the rows that `part` has read.
+    fn encode_writes(&self, part: SharedPart, view: &dyn ReadView, needs_confirmation: bool) -> Result<SharedWrites, WriteError> {
         let durability = Footprint::current().map(|footprint| footprint.state().level).unwrap_or_default();
-        let mut commit = Self { durability, needs_confirmation, ..Self::default() };
+        let mut commit = SharedWrites { durability, needs_confirmation, ..SharedWrites::default() };
         for key in part.read {
             let stored = view.get(&key).map_err(BarrierError::from)?;
+            if let Some(stored) = &stored
+                && let Some((_, Write::Put(written))) = part.written.iter().find(|(written_key, _)| *written_key == key)
+            {
+                let read = decrypt_value(&self.context.keys()?.keyring, &key, &stored.value)?;
+                if self.merge_uses(&key, ChangedRow { read: read.expose(), written: written.expose(), stored: read.expose() }).is_some() {
+                    commit.counted.push((key.path.to_string(), STANDARD.encode(read.expose())));
+                }
+            }
             commit.read.push((key.path.to_string(), stored.map(|stored| version_of(&stored.value))));
         }
         for (key, write) in part.written {
             let value = match write {
                 Write::Put(value) => Some(STANDARD.encode(value.expose())),
                 Write::Delete => None,
-                Write::PutRaw(_) => return Err(EngineError::Internal("a secondary has written a raw shared row".to_owned())),
+                Write::PutRaw(_) => return Err(EngineError::Internal("a secondary has written a raw shared row".to_owned()).into()),
             };
             commit.written.push((key.path.to_string(), value));
         }
@@ -57,26 +73,47 @@ impl SharedWrites {
     }
 
     /// Writes the rows to `txn`. Returns false on a conflict.
-    fn apply(&self, txn: &mut Txn) -> Result<bool, EngineError> {
-        for (path, version) in &self.read {
-            if txn.get_raw(&RowKey::shared(path.as_str()))?.map(|ciphertext| version_of(&ciphertext)) != *version {
-                return Ok(false);
+    fn apply_writes(&self, writes: &SharedWrites, txn: &mut Txn) -> Result<bool, EngineError> {
+        let mut merged = Vec::new();
+        for (path, version) in &writes.read {
+            let key = RowKey::shared(path.as_str());
+            if txn.get_raw(&key)?.map(|ciphertext| version_of(&ciphertext)) != *version {
+                let Some(value) = self.merge_counted_row(writes, &key, txn)? else { return Ok(false) };
+                merged.push((key, value));
             }
         }
-        for (path, value) in &self.written {
+        for (path, value) in &writes.written {
             let key = RowKey::shared(path.as_str());
-            match value.as_ref().map(|text| STANDARD.decode(text)) {
-                Some(Ok(value)) => txn.put(key, Secret::new(value)),
-                Some(Err(_)) => return Err(EngineError::invalid("a value must be in base64")),
+            match value {
+                Some(text) => txn.put(key, decode(text)?),
                 None => txn.delete(key),
             }
+        }
+        for (key, value) in merged {
+            txn.put(key, value);
         }
         txn.mark_critical();
         Ok(true)
     }
-}
 
-impl Sites {
+    /// Returns the value to store in a row that has changed since the secondary read it; `None` on a conflict.
+    fn merge_counted_row(&self, writes: &SharedWrites, key: &RowKey, txn: &mut Txn) -> Result<Option<Secret<Vec<u8>>>, EngineError> {
+        let Some((_, read)) = writes.counted.iter().find(|(path, _)| *path == *key.path) else { return Ok(None) };
+        let Some((_, Some(written))) = writes.written.iter().find(|(path, _)| *path == *key.path) else { return Ok(None) };
+        let Some(stored) = txn.get(key)? else { return Ok(None) };
+        Ok(self.merge_uses(key, ChangedRow { read: decode(read)?.expose(), written: decode(written)?.expose(), stored: stored.expose() }))
+    }
+
+    fn merge_uses(&self, key: &RowKey, values: ChangedRow<'_>) -> Option<Secret<Vec<u8>>> {
+        if keys::is_token(key) {
+            return values.merge_uses::<TokenEntry>();
+        }
+        let (mount_id, row) = key.path.split_once('/')?;
+        let router = self.mounts.router().ok()?;
+        let (kind, _) = router.by_id(mount_id)?.engine()?;
+        (kind.merge_uses)(row, values)
+    }
+
     /// See [`SiteSet::commit_on_primary`](crate::base::SiteSet::commit_on_primary).
     pub(super) async fn send_commit(
         &self,
@@ -84,7 +121,7 @@ impl Sites {
         view: &dyn ReadView,
         needs_confirmation: bool,
     ) -> Result<RemoteCommit, WriteError> {
-        let writes = SharedWrites::new(part, view, needs_confirmation)?;
+        let writes = self.encode_writes(part, view, needs_confirmation)?;
         let result = self.exchange_commit(&writes).await;
         let outcome = match &result {
             Ok(RemoteCommit::Done(_)) => "committed",
@@ -128,7 +165,7 @@ impl Sites {
         let footprint = Footprint::current().filter(|_| self.context.store.capabilities().shared_writes).ok_or(RequestError::NoActive)?;
         self.check_commit(id, writes)?;
         footprint.raise(writes.durability);
-        let committed = self.context.write(|txn| writes.apply(txn)).await?;
+        let committed = self.context.write(|txn| self.apply_writes(writes, txn)).await?;
         footprint.state().is_lease_change = committed && writes.needs_confirmation;
         Ok(CommitResult { committed })
     }

@@ -11,7 +11,7 @@ use coffer_types::limits::CONFLICT_RETRIES_MAX;
 const COMBINING_ATTEMPTS_MAX: u32 = 6;
 /// The second attempt reaches the successor of a lost primary. A third one issues a local credential.
 const REMOTE_COMMITS_MAX: u32 = 2;
-/// Logins at the primary can starve a distant site that spends uses of the same secret ID.
+/// Writes at the primary can starve a login at a distant site that reads the same rows.
 const PORTABLE_ATTEMPTS_MAX: u32 = CONFLICT_RETRIES_MAX / 2;
 
 /// The result of an attempt that has not rejected the request.

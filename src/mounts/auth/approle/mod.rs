@@ -52,6 +52,7 @@ pub static KIND: EngineKind = EngineKind {
     page: Some(&page::PAGE),
     api_path: |_, row| hand_over::api_path(row),
     merge: hand_over::merge,
+    merge_uses: |row, values| hand_over::accessor_in(row).and_then(|_| values.merge_uses::<secret_id::SecretId>()),
     deletion_wins: |row| hand_over::accessor_in(row).is_some(),
     local: &[secret_id::LOCAL],
     login: Some(LOGIN),

@@ -8,6 +8,7 @@ use serde_json::{Map, Value, json};
 use super::hashes::Hashes;
 use super::role::Role;
 use coffer_crypto::mac::MacKey;
+use coffer_sdk::uses::CountedCredential;
 use coffer_sdk::{BarrierError, Page, Storage};
 use coffer_types::Timestamp;
 
@@ -17,7 +18,7 @@ pub(super) const LOCAL: &str = "local/";
 pub(super) const BYTES_MAX: usize = 4096;
 
 /// Stored secret ID.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SecretId {
     pub(super) hash: String,
     /// Whether Vault or OpenBao made the hash, with the key of the role.
@@ -51,6 +52,16 @@ impl SecretId {
             ("token_bound_cidrs", json!(self.token_bound_cidrs)),
         ];
         fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+    }
+}
+
+impl CountedCredential for SecretId {
+    fn uses_mut(&mut self) -> &mut u32 {
+        &mut self.num_uses
+    }
+
+    fn equals_except_uses(&self, other: &Self) -> bool {
+        *self == Self { num_uses: self.num_uses, updated_ms: self.updated_ms, ..other.clone() }
     }
 }
 

@@ -74,6 +74,33 @@ fn uses_are_counted_once_for_all_sites() {
 }
 
 #[test]
+fn sites_that_spend_the_same_uses_have_no_conflicts() {
+    const USES_PER_SITE: usize = 30;
+    let folder = tempfile::tempdir().unwrap();
+    let [first, second] = start_pair(folder.path());
+    let nodes: [&Client; 2] = [&first.nodes[0], &second.nodes[0]];
+    let uses = 2 * USES_PER_SITE + 2;
+    add_app_role(&second);
+    put_eventually(second.active(), &second.token, "auth/approle/role/app", &json!({ "secret_id_num_uses": uses }));
+    let login = new_secret_id(&second);
+    let limited = token_in(&nodes[1].put_ok("auth/token/create", &log_in(nodes[1]), &json!({ "num_uses": uses })));
+    // The first login creates the entity.
+    nodes[1].put_ok("auth/approle/login", "", &new_secret_id(&second));
+
+    let commits = || nodes[1].metric("coffer_portable_commits_total").unwrap();
+    let before = commits();
+    thread::scope(|scope| {
+        for node in nodes {
+            scope.spawn(|| (0..USES_PER_SITE).for_each(|_| check(node.get("shared/old", &limited), 200, "old")));
+            scope.spawn(|| (0..USES_PER_SITE).for_each(|_| check(node.put("auth/approle/login", "", &login), 200, "client_token")));
+        }
+    });
+    assert_eq!(commits() - before, 2.0 * USES_PER_SITE as f64, "each use takes one commit");
+    assert_eq!(race(nodes, |node| node.get("shared/old", &limited)), 2);
+    assert_eq!(race(nodes, |node| node.put("auth/approle/login", "", &login)), 2);
+}
+
+#[test]
 fn a_repeated_login_gets_the_same_token_and_a_repeated_write_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let [first, second] = start_pair(folder.path());
