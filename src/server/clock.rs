@@ -1,18 +1,20 @@
 //! The wall clock of a server, whose jumps show against the monotonic clock.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use coffer_types::limits::{CLOCK_JUMP_HOLD, CLOCK_JUMP_MIN};
-use coffer_types::{Clock, SystemClock, Timestamp};
+use coffer_types::{Clock, Timestamp};
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The system's clock, with the detection of jumps.
+/// A wall clock, with the detection of jumps.
 pub struct WatchedClock {
+    wall: Arc<dyn Clock>,
     started: Instant,
     detector: Mutex<JumpDetector>,
 }
@@ -40,13 +42,15 @@ impl JumpDetector {
     }
 }
 
-fn wall_time() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+fn since_epoch(clock: &dyn Clock) -> Duration {
+    Duration::from_millis(clock.now().0)
 }
 
 impl WatchedClock {
-    pub fn new() -> Arc<Self> {
-        Arc::new(Self { started: Instant::now(), detector: Mutex::new(JumpDetector { offset: wall_time(), jump: None }) })
+    /// Takes the present time of `wall` for right.
+    pub fn new(wall: Arc<dyn Clock>) -> Arc<Self> {
+        let detector = Mutex::new(JumpDetector { offset: since_epoch(&*wall), jump: None });
+        Arc::new(Self { wall, started: Instant::now(), detector })
     }
 
     /// Dates each jump, also on a standby, where nothing else asks for one. Runs until `stop`.
@@ -59,11 +63,11 @@ impl WatchedClock {
 
 impl Clock for WatchedClock {
     fn now(&self) -> Timestamp {
-        SystemClock.now()
+        self.wall.now()
     }
 
     fn since_jump(&self) -> Option<Duration> {
-        self.detector.lock().observe(self.started.elapsed(), wall_time())
+        self.detector.lock().observe(self.started.elapsed(), since_epoch(&*self.wall))
     }
 }
 

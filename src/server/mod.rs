@@ -10,7 +10,7 @@ mod certificate_renewal;
 mod cgroup;
 #[cfg(feature = "chaos")]
 mod chaos;
-mod clock;
+pub mod clock;
 pub mod config;
 mod connector;
 mod console;

@@ -105,7 +105,7 @@ impl Node {
         // Dev mode removes the folder, so its data needs no fsync.
         let kept = (dev_kv.is_none() || config.replication.kept_snapshots_path.is_some()).then(|| kept_snapshots(config, folder.path()));
         let silence = core::node::drill::Silence::default();
-        let clock = super::clock::WatchedClock::new();
+        let clock = super::clock::WatchedClock::new(Arc::new(coffer_types::SystemClock));
         let deps = NodeDeps {
             store: store.clone(),
             raft: options,

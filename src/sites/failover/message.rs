@@ -60,6 +60,7 @@ pub struct Response(pub(crate) Box<Reply>);
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[expect(clippy::large_enum_variant, reason = "a reply is boxed as a whole")]
 pub(crate) enum Reply {
     Status(VoterStatus),
     /// The status equals the known one, except for this `failover_age`.

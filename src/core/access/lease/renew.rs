@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use super::{LeaseManager, metrics};
 use crate::access::ttl;
 use crate::access::{Lease, Renewed, StoredLease};
-use crate::base::{keys, portable};
+use crate::base::keys;
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
 use coffer_types::{Timestamp, Ttl};
@@ -24,6 +24,7 @@ impl LeaseManager {
         increment: Ttl,
         now: Timestamp,
     ) -> Result<(Lease, Vec<String>, Option<Map<String, Value>>), EngineError> {
+        let now = self.ctx.renewal_time(&lease.id, lease.renewed_ms, now)?;
         if lease.is_irrevocable {
             return Err(EngineError::invalid("lease is expired and has failed previous revocation attempts"));
         }
@@ -33,8 +34,6 @@ impl LeaseManager {
         if !lease.renewable {
             return Err(EngineError::invalid("lease is not renewable"));
         }
-        // A request that a hanging site has delayed must not undo a later renewal at another one.
-        let now = lease.renewed_ms.filter(|_| portable::is_portable(&lease.id)).map_or(now, |renewed_ms| now.max(Timestamp(renewed_ms)));
         let limits = self.mounts.limits(&lease.mount_id, &lease.path).ok_or_else(|| EngineError::invalid("lease not found"))?;
         let data = self.mounts.renewal_terms(&lease, increment, txn).await?.and_then(|Renewed { spec, data }| {
             (lease.terms.default_secs, lease.terms.max_secs) = (spec.ttl.0, spec.max_ttl.0);

@@ -7,7 +7,7 @@ use super::role::TokenRole;
 use super::{TokenEntry, TokenStore, ValidToken};
 use crate::access::ttl;
 use crate::access::ttl::TtlLimits;
-use crate::base::{keys, portable};
+use crate::base::keys;
 use coffer_barrier::Txn;
 use coffer_plugin::TokenRenewal;
 use coffer_sdk::{ClientConnection, EngineError, Grant};
@@ -69,8 +69,7 @@ impl TokenStore {
         if entry.mount_id.is_empty() && entry.terms.default_secs == 0 {
             entry.terms.default_secs = entry.creation_ttl_secs;
         }
-        // A request that a hanging site has delayed must not undo a later renewal at another one.
-        let now = entry.renewed_ms.filter(|_| portable::is_portable(key)).map_or(now, |renewed_ms| now.max(Timestamp(renewed_ms)));
+        let now = self.ctx.renewal_time(key, entry.renewed_ms, now)?;
         let given = ttl::grant(limits, &entry.terms, increment, Timestamp(entry.issued_ms), now)
             .map_err(|past| EngineError::invalid(past.to_string()))?;
         if entry.mount_id.is_empty() && entry.terms.period_secs == 0 {

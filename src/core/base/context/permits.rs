@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use super::NodeContext;
+use crate::base::portable;
 use coffer_rules::{Action, PermitError, SiteConditions};
 use coffer_sdk::EngineError;
-use coffer_types::Scope;
+use coffer_types::{Scope, Timestamp};
 
 /// Time in which the voters compare a clock that has jumped.
 const CLOCK_VOTE_TIME: Duration = Duration::from_secs(3);
+const WRONG_CLOCK: &str = "the clock of this site has jumped or differs from the others: renew at another site";
 const NO_SECONDARY: &str = "no secondary is in sync, so a failover would lose the new credential. The rotation is retried: bring a \
     secondary back, revoke it, or rotate with force=true";
 
@@ -39,6 +41,21 @@ impl NodeContext {
     /// Reports whether a majority of the voters has another time, or may be about to report that. Then another site should judge expiry.
     pub fn may_have_wrong_clock(&self) -> bool {
         self.clock.since_jump().is_some_and(|time| time < CLOCK_VOTE_TIME) || self.has_wrong_clock()
+    }
+
+    /// Returns the time from which a renewal of the token or lease `id` counts. `renewed_ms` is that of the last one.
+    ///
+    /// # Errors
+    /// If all sites would get a time of expiry from a wrong clock.
+    pub(crate) fn renewal_time(&self, id: &str, renewed_ms: Option<u64>, now: Timestamp) -> Result<Timestamp, EngineError> {
+        if !portable::is_portable(id) {
+            return Ok(now);
+        }
+        if self.may_have_wrong_clock() {
+            return Err(EngineError::Unavailable(WRONG_CLOCK.to_owned()));
+        }
+        // A request that a hanging site has delayed must not undo a later renewal at another one.
+        Ok(now.max(Timestamp(renewed_ms.unwrap_or_default())))
     }
 
     /// Reports whether a majority of the voters has another time.

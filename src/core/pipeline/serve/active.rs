@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures::future::{BoxFuture, join};
 
@@ -19,6 +20,7 @@ use crate::pipeline::stages::{
     Attempt, AttemptOptions, CONTROL_GROUP_REQUESTS, Failure, Next, Retries, check_endpoint, consumes_token_use,
 };
 use coffer_barrier::Txn;
+use coffer_rules::CLOCK_TOLERANCE;
 use coffer_sdk::{EngineError, Operation, WriteScope};
 
 const REPLACED: &str = "Another cluster has replaced this primary. Secrets, users and policies here may be outdated.";
@@ -91,12 +93,17 @@ impl Pipeline {
 
     async fn try_until_committed(
         &self,
-        ctx: RequestContext<'_>,
+        mut ctx: RequestContext<'_>,
         trail: &mut AuditTrail<'_>,
         mut retries: Retries,
     ) -> Result<Response, RequestError> {
         let mut row_lock = RowLockGuard::default();
         let error = loop {
+            // No request waits that long: the clock has jumped, perhaps back to the right time.
+            let now = self.context.now();
+            if Duration::from_millis(now.0.abs_diff(ctx.now.0)) > CLOCK_TOLERANCE {
+                ctx.now = now;
+            }
             let failure = match self.try_once(ctx, trail, &mut row_lock, retries.options()).await {
                 Ok(Attempt::Done(response)) => return Ok(response),
                 Ok(Attempt::Failed(failure)) => failure,
