@@ -16,10 +16,11 @@ use coffer::crypto::entropy::SeededEntropy;
 use coffer::raft::transport::{IncomingAppends, Receiver};
 use coffer::raft::{Consensus, Member};
 use coffer::server::assembly::{Assembly, NodeDeps};
+use coffer::server::clock::WatchedClock;
 use coffer::shipping::RetentionPolicy;
 use coffer::shipping::link::{Duplex, LinkError, StreamAcceptor};
 use coffer::state_machine::WalLog;
-use coffer::types::{NodeId, Secret, Ttl};
+use coffer::types::{Clock, NodeId, Secret, Ttl};
 use coffer::{core, http, raft, shipping};
 use futures::StreamExt;
 use jepsen::operators::testbed::SealConfig;
@@ -120,13 +121,18 @@ fn node_deps(world: &Arc<Simulation>, id: HostId) -> Result<NodeDeps, String> {
         let wire = wire.clone();
         Box::new(move |status, primary| -> Arc<dyn Upstream> { Arc::new(Forwarder { wire, primary, status }) })
     };
+    // After a jump, nothing expires for minutes. The checks of other seeds expect that it does.
+    let clock: Arc<dyn Clock> = match &plan.script {
+        Some(script) if script.has_time_faults => WatchedClock::new(slot.clock.clone()),
+        _ => slot.clock.clone(),
+    };
     Ok(NodeDeps {
         store: Arc::new(SimStore::new(slot.store(), world.clone(), id)),
         raft: raft_config(world, id),
         transport: Arc::new(wire.clone()),
         site_dialer: Arc::new(wire.clone()),
         upstream,
-        clock: slot.clock.clone(),
+        clock,
         entropy: Arc::new(SeededEntropy::new(Rng::new(plan.seed, &format!("entropy {name} {starts}")).number())),
         connector: world.connector.clone(),
         identity: Arc::new(NodeIdentity::open(&slot.folder).map_err(|error| error.to_string())?),

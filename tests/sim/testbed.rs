@@ -14,11 +14,9 @@ use coffer::storage::{MemStore, StateStore};
 use coffer::types::{self, KeyPrefix, Secret};
 use futures::TryStreamExt;
 use futures::future::try_join_all;
+use jepsen::core::{BrokerHandler, BrokerRequest, PartialFault};
 use jepsen::operators::script::Script;
-use jepsen::operators::testbed::{
-    BrokerHandler, BrokerRequest, DiskFault, Mode, PartialFault, Position, Request, Response, Role, RowObserver, Scope, SealConfig,
-    SiteState, Testbed,
-};
+use jepsen::operators::testbed::{DiskFault, Mode, Position, Request, Response, Role, RowObserver, Scope, SealConfig, SiteState, Testbed};
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -263,6 +261,10 @@ impl Testbed for SimulatedSites {
                 }
                 PartialFault::ThinLine(rate) => net.limit_rate(site, is_on.then_some(rate)),
                 PartialFault::OneWay(other) => plan.all_of(other).into_iter().for_each(|to| net.set_firewalled(host, to, is_on)),
+                PartialFault::ClockJump(seconds) => {
+                    let offset = i64::from(plan.conditions.location(site).skew_ms) + if is_on { seconds * 1000 } else { 0 };
+                    self.world.slot(host).clock.offset.store(offset, std::sync::atomic::Ordering::Relaxed);
+                }
                 PartialFault::LargePackets => net.drop_large_packets(site, is_on),
             }
         }

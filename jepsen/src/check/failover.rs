@@ -3,6 +3,8 @@
 //! Lines of the nemesis: `:f :takeover` with `{:lost :claimed-by :expected-ms :pause-ms :limit-ms}`, where a pause of `nil` means that no
 //! site took over. `:f :not-ready` has each site's reason why the primary was spared.
 
+use std::time::Duration;
+
 use super::verdict::Verdict;
 use crate::core::{History, Op, Value};
 
@@ -12,6 +14,10 @@ pub const WORKLOAD: &str = "failover";
 pub const TAKEOVER: &str = "takeover";
 /// No site reported `ready`.
 pub const NOT_READY: &str = "not-ready";
+/// Time in which the reports of all sites show a new fault.
+pub const REPORT_AGE: Duration = Duration::from_secs(7);
+/// The time for which sites hold logins.
+pub const PAUSE_MAX: Duration = Duration::from_secs(12);
 
 /// Checks all takeovers.
 pub fn check(history: &History) -> Verdict {

@@ -7,6 +7,7 @@ mod json;
 mod op;
 mod recorder;
 mod rng;
+mod surroundings;
 mod value;
 
 pub use call::{Call, InvalidOperation, Outcome, calls};
@@ -15,4 +16,5 @@ pub use history::{Format, History, HistoryError};
 pub use op::{Kind, Op, Process};
 pub use recorder::{RecordError, Recorder};
 pub use rng::Rng;
+pub use surroundings::{BrokerHandler, BrokerRequest, PartialFault};
 pub use value::Value;

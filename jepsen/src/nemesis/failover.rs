@@ -3,7 +3,7 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use crate::check::failover::{NOT_READY, TAKEOVER, WORKLOAD};
+use crate::check::failover::{NOT_READY, PAUSE_MAX, REPORT_AGE, TAKEOVER, WORKLOAD};
 use crate::core::Value;
 use crate::world::cluster::Cluster;
 use crate::world::protection;
@@ -11,12 +11,8 @@ use crate::world::replicate::until;
 
 use super::context::Context;
 
-/// Time in which the reports of all sites show a new fault.
-pub const REPORT_AGE: Duration = Duration::from_secs(7);
 /// How long the primary's loss waits for a site that reports `ready`.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time for which sites hold logins.
-pub const PAUSE_MAX: Duration = Duration::from_secs(12);
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// A site's report that the set is ready.

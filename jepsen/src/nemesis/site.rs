@@ -6,8 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::core::{Rng, Value};
-use crate::operators::testbed::PartialFault;
+use crate::core::{PartialFault, Rng, Value};
 use crate::world::node::{Node, PORT};
 use crate::world::rule::Rule;
 use crate::world::switch::Pair;
@@ -102,7 +101,7 @@ impl SiteFault {
 pub fn network_rules(world: &World, site: usize, fault: PartialFault) -> Vec<(Pair, Rule)> {
     let open = Rule::default();
     match fault {
-        PartialFault::SlowDisk(_) => Vec::new(),
+        PartialFault::SlowDisk(_) | PartialFault::ClockJump(_) => Vec::new(),
         PartialFault::ThinLine(rate) => world.lines(&Rule { rate, ..open }, |from, to| from == site || to == site),
         PartialFault::OneWay(other) => {
             let port = world.balancers.get(other).map_or(PORT + 1, |balancer| balancer.address.port());

@@ -24,6 +24,7 @@ const ROUNDING: Duration = Duration::from_secs(1);
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(300);
 
 struct Application {
+    login: Request,
     token: String,
     token_expiry: Duration,
     lease: Option<Lease>,
@@ -83,6 +84,9 @@ impl Sites {
         app.token_expiry = Duration::ZERO;
         self.record_promise(&app);
         self.send_as(site, &app, "PUT", "auth/token/revoke-self", json!({})).await.is_ok().then_some(())?;
+        if self.script.has_time_faults {
+            self.send_late_duplicates(&app).await;
+        }
         sleep(MAX_STALENESS + ROUNDING).await;
         // Without a failover group, a primary that is cut off can't know that it was replaced.
         for site in self.all().filter(|site| self.script.has_auto_failover || self.role(*site).is_secondary()) {
@@ -93,18 +97,36 @@ impl Sites {
         Some(())
     }
 
+    /// Sends the login and a renewal of a revoked token to each site again.
+    async fn send_late_duplicates(&self, app: &Application) {
+        for site in self.all() {
+            // A site that lacks the revocation returns the same token.
+            let login = self.testbed.send(site, app.login.clone()).await;
+            if login.is_ok() && login.body["auth"]["client_token"] != app.token {
+                self.violate("4: a single-use secret ID logs in once", format!("a duplicate at site {site}"));
+            }
+            if self.send_as(site, app, "PUT", "auth/token/renew-self", json!({})).await.is_ok() {
+                self.violate("4: the primary commits no request of a revoked token", format!("a renewal at site {site}"));
+            }
+        }
+    }
+
     /// Sends one single-use secret ID to two sites at once.
     async fn start_application(&self, sites: [usize; 2]) -> Option<Application> {
         let response = self.post(sites[0], "auth/approle/role/app/secret-id", json!({})).await;
         let body = json!({ "role_id": "app", "secret_id": response.body["data"].get("secret_id")? });
         let token_expiry = self.now() + TOKEN_TTL - ROUNDING;
-        let log_in = |site| self.testbed.send(site, Request::new("POST", "auth/approle/login", "", body.clone()));
-        let responses = futures::future::join_all(sites.map(log_in)).await;
+        let logins = [0, 1].map(|client| {
+            let key = || ("x-coffer-idempotency-key".to_owned(), format!("{client}-{}", text(&body["secret_id"])));
+            let headers = Vec::from_iter(self.script.has_time_faults.then(key));
+            Request { headers, ..Request::new("POST", "auth/approle/login", "", body.clone()) }
+        });
+        let responses = futures::future::join_all([0, 1].map(|client| self.testbed.send(sites[client], logins[client].clone()))).await;
         if responses.iter().all(Response::is_ok) {
             self.violate_if_strict("4: a single-use secret ID logs in once", format!("sites {sites:?}"));
         }
-        let response = responses.into_iter().find(is_portable)?;
-        Some(Application { token: text(&response.body["auth"]["client_token"]), token_expiry, lease: None })
+        let (login, response) = logins.into_iter().zip(responses).find(|(_, response)| is_portable(response))?;
+        Some(Application { login, token: text(&response.body["auth"]["client_token"]), token_expiry, lease: None })
     }
 
     async fn send_as(&self, site: usize, app: &Application, method: &str, path: &str, body: Value) -> Response {

@@ -9,8 +9,8 @@ use tokio::time::sleep;
 use super::Sites;
 use super::api::text;
 use super::ledger::Credential;
-use super::testbed::{BrokerRequest, Response};
-use crate::core::Rng;
+use super::testbed::Response;
+use crate::core::{BrokerRequest, Rng};
 
 pub const MOUNT: &str = "broker/";
 pub const CREDENTIALS: &str = "broker/creds/app";

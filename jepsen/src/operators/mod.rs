@@ -218,6 +218,7 @@ impl Sites {
             Action::LoseTarget => self.lose_target(rng).await,
             Action::LosePrimary => self.lose_primary(rng).await,
             Action::LoseReadyPrimary => self.lose_ready_primary(rng).await,
+            Action::JumpClock => self.jump_clock(rng).await,
             Action::RollBackSite => self.roll_back_site(rng).await,
             Action::Wait => {
                 tokio::time::sleep(Duration::from_secs(rng.between(5, 25))).await;

@@ -1,4 +1,4 @@
-//! Promise 7 under partial faults: if any site reports `ready`, the primary may be lost at that moment.
+//! Partial faults. If any site reports `ready` during them, the primary may be lost at that moment: promise 7.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,11 +8,11 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::Sites;
-use super::testbed::PartialFault;
-use crate::core::Rng;
-use crate::nemesis::failover::{PAUSE_MAX, REPORT_AGE};
+use crate::check::failover::{PAUSE_MAX, REPORT_AGE};
+use crate::core::{PartialFault, Rng};
 
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(250);
+const CLOCK_JUMP_SECONDS: i64 = 7200;
 const BACKLOG_SECRETS: u64 = 24;
 const BACKLOG_SECRET_BYTES: usize = 32 << 10;
 
@@ -37,6 +37,20 @@ impl Sites {
             self.set_intact(site, self.is_up(site));
         }
         result
+    }
+
+    /// The applications notice if a token or a lease ends early, or outlives its TTL.
+    pub async fn jump_clock(&self, rng: &mut Rng) -> Option<()> {
+        self.heal().await?;
+        let site = self.pick(rng, |_| true)?;
+        let fault = PartialFault::ClockJump(*rng.choose(&[CLOCK_JUMP_SECONDS, -CLOCK_JUMP_SECONDS]));
+        self.testbed.trace(format_args!("site {site} has {fault:?}"));
+        self.set_intact(site, false);
+        self.testbed.set_partial_fault(site, fault, true);
+        sleep(Duration::from_millis(rng.between(2000, 30_000))).await;
+        self.testbed.set_partial_fault(site, fault, false);
+        self.set_intact(site, true);
+        Some(())
     }
 
     fn draw_partial_fault(&self, rng: &mut Rng) -> Option<(usize, PartialFault)> {

@@ -10,8 +10,7 @@ use tokio::time::sleep;
 
 use super::Sites;
 use super::api::text;
-use super::testbed::BrokerRequest;
-use crate::core::Rng;
+use crate::core::{BrokerRequest, Rng};
 
 const ROTATE: &str = "search/rotate-root/main";
 const FIRST_PASSWORD: &str = "first";

@@ -17,6 +17,8 @@ macro_rules! actions {
             $($(#[$fault_doc])* $fault,)*
             /// Partial faults begin. If a site still reports `ready`, the primary is lost, and writes must resume in time.
             LoseReadyPrimary,
+            /// The clocks of one site are wrong by hours for a while.
+            JumpClock,
         }
 
         impl Action {
@@ -127,6 +129,8 @@ const FIRST_HISTORY_SEED: u64 = 800_000;
 
 /// From this seed on, unattended scripts have only partial faults, and the loss of the primary during them.
 const FIRST_PARTIAL_SEED: u64 = 2_000_000;
+/// From this seed on, those scripts also have portable tokens, jumps of a clock, and late duplicates of logins.
+const FIRST_TIME_FAULT_SEED: u64 = 3_000_000;
 const PARTIAL_STEPS: usize = 6;
 
 /// Actions that automatic failover makes unnecessary.
@@ -214,6 +218,8 @@ pub struct Script {
     pub is_portable: bool,
     /// Whether the set keeps a history, and accidents are undone.
     pub has_history: bool,
+    /// Whether clocks jump, and logins arrive again after their tokens were revoked.
+    pub has_time_faults: bool,
     /// By site; empty if all are in one region.
     pub locations: Vec<Location>,
     /// Whether every site has three nodes.
@@ -229,9 +235,13 @@ impl Script {
     /// go through all pairs.
     pub fn of(seed: u64) -> Self {
         if seed >= FIRST_PARTIAL_SEED {
-            let mut script = Self { seed, ..Self::of(FIRST_UNATTENDED_SEED + seed % (FIRST_CONTESTED_SEED - FIRST_UNATTENDED_SEED)) };
+            let has_time_faults = seed >= FIRST_TIME_FAULT_SEED;
+            let first = FIRST_UNATTENDED_SEED + if has_time_faults { FIRST_PORTABLE_SEED - FIRST_STRICT_SEED } else { 0 };
+            let mut script = Self { seed, has_time_faults, ..Self::of(first + seed % (FIRST_CONTESTED_SEED - FIRST_UNATTENDED_SEED)) };
             script.steps.truncate(PARTIAL_STEPS);
-            script.steps.iter_mut().for_each(|step| step.action = Action::LoseReadyPrimary);
+            for step in &mut script.steps {
+                step.action = if has_time_faults && step.number % 3 != 2 { Action::JumpClock } else { Action::LoseReadyPrimary };
+            }
             return script;
         }
         let mut rng = Rng::new(seed).fork("script");
@@ -283,6 +293,7 @@ impl Script {
             has_auto_failover,
             is_portable,
             has_history,
+            has_time_faults: false,
             locations,
             is_full_size,
             with_standbys,
@@ -300,6 +311,7 @@ impl Script {
             has_auto_failover: is_recommended,
             is_portable: is_recommended,
             has_history: is_recommended,
+            has_time_faults: false,
             locations: vec![Location { access_delay: Duration::from_millis(100), ..Location::default() }; 3],
             is_full_size: false,
             with_standbys: None,

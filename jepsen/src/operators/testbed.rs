@@ -7,6 +7,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use serde_json::Value;
 
+use crate::core::{BrokerHandler, PartialFault};
+
 /// The `mode` in the status of one type of replication.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mode {
@@ -111,19 +113,6 @@ pub enum DiskFault {
     Hanging,
 }
 
-/// A fault that leaves a site running, and lets small messages pass.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum PartialFault {
-    /// Each sync takes this long.
-    SlowDisk(Duration),
-    /// The site's line has this many bytes per second.
-    ThinLine(u64),
-    /// The site with this number rejects the site's calls, but can call it.
-    OneWay(usize),
-    /// The site's uplink drops large packets.
-    LargePackets,
-}
-
 /// A request to the API.
 #[derive(Clone, Debug, Default)]
 pub struct Request {
@@ -167,23 +156,6 @@ impl Response {
 
 /// Receives a site, whether it has just received the row as a performance secondary, and the scope and path of a row that it stores.
 pub type RowObserver = Arc<dyn Fn(usize, bool, Scope, &str) + Send + Sync>;
-
-/// An HTTP request to the message broker.
-pub struct BrokerRequest<'a> {
-    /// The calling site.
-    pub site: Option<usize>,
-    /// The method.
-    pub method: &'a str,
-    /// The path.
-    pub path: &'a str,
-    /// The header `Authorization`.
-    pub authorization: &'a str,
-    /// The body.
-    pub body: &'a str,
-}
-
-/// Serves a request to the message broker, and returns its status.
-pub type BrokerHandler = Arc<dyn Fn(&BrokerRequest<'_>) -> u16 + Send + Sync>;
 
 /// Sites that can be operated and broken. They are numbered as in the script. Sealed nodes are unsealed in the background.
 #[async_trait]

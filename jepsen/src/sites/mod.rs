@@ -1,6 +1,5 @@
 //! Real processes for the random operators (`operators`). Everything is observed through the API, so the oracle can't inspect rows.
 
-pub(crate) mod broker;
 mod seals;
 mod status;
 
@@ -17,20 +16,18 @@ use tokio::task::block_in_place;
 use tokio::time::sleep;
 
 use crate::client::http::{self, Connection};
-use crate::core::Rng;
+use crate::core::{BrokerHandler, PartialFault, Rng};
 use crate::nemesis::network::Network;
 use crate::nemesis::site::network_rules;
 use crate::nemesis::{copy_disks, erase_contents, restore_disks};
 use crate::operators::script::Script;
-use crate::operators::testbed::{
-    BrokerHandler, DiskFault, PartialFault, Request, Response, RowObserver, Scope, SealConfig, SiteState, Testbed,
-};
+use crate::operators::testbed::{DiskFault, Request, Response, RowObserver, Scope, SealConfig, SiteState, Testbed};
 use crate::world::cluster::{Cluster, LONG};
 use crate::world::node::{Node, PORT};
 use crate::world::replicate::until;
 use crate::world::rule::Rule;
 use crate::world::topo::{Part, Topology};
-use crate::world::{Options, World, disk, process};
+use crate::world::{Options, World, broker, disk, process};
 use status::StatusCache;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
@@ -264,9 +261,12 @@ impl Testbed for RealSites {
     }
 
     fn set_partial_fault(&self, site: usize, fault: PartialFault, is_on: bool) {
-        if let PartialFault::SlowDisk(delay) = fault {
-            let delay = if is_on { delay } else { Duration::ZERO };
-            self.cluster(site).nodes.iter().for_each(|node| node.preload().iter().for_each(|preload| preload.delay_syncs(delay)));
+        for node in &self.cluster(site).nodes {
+            match (&*node.preload(), fault) {
+                (Some(preload), PartialFault::SlowDisk(delay)) => preload.delay_syncs(if is_on { delay } else { Duration::ZERO }),
+                (Some(preload), PartialFault::ClockJump(seconds)) => preload.shift_wall_clock(if is_on { seconds } else { 0 }),
+                _ => {}
+            }
         }
         let mut installed = lock(&self.partial_faults);
         installed.remove(&(site, fault)).into_iter().for_each(|rules| self.network.remove(rules));

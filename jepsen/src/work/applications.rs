@@ -15,11 +15,9 @@ use super::{Workload, decided, kv};
 use crate::check::{Verdict, applications as check};
 use crate::client::http::{Reply, Request};
 use crate::client::outcome::{Outcome, usual_refusal};
-use crate::core::{History, Kind, Op, Process, Value};
-use crate::operators::testbed::BrokerRequest;
-use crate::sites::broker;
-use crate::world::World;
+use crate::core::{BrokerRequest, History, Kind, Op, Process, Value};
 use crate::world::replicate::until;
+use crate::world::{World, broker};
 
 /// The default number of applications.
 pub const COUNT: usize = 9;

@@ -4,6 +4,7 @@
 //! device leads to the switch. Clients are a node of that network too. Control connections do not use it.
 
 pub mod balancer;
+pub mod broker;
 pub mod chaos;
 pub mod clean;
 pub mod cluster;

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use crate::operators::testbed::{BrokerHandler, BrokerRequest};
-use crate::world::{CLIENTS_ADDRESS, World};
+use super::{CLIENTS_ADDRESS, World};
+use crate::core::{BrokerHandler, BrokerRequest};
 
 const PORT: u16 = 15672;
 const HEADERS_AND_BODY: &str = "Content-Type: application/json\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{}";
