@@ -71,7 +71,7 @@ pub use output::{json, value::go_text, yaml};
 use output::{screen, stdout::Stdout};
 pub use recover::{Recover, Recovery};
 pub use route::clean_path;
-pub use sites::Sites;
+pub use sites::{Sites, decisions};
 pub use verify::{ShareSource, VerifySnapshot};
 
 /// Functions that work on this machine's server without the API. The program passes them in.

@@ -1,8 +1,11 @@
 //! Clients with the addresses of several sites: each request goes to the first healthy one, and moves on if that fails.
 //!
-//! Reading order: `site` (health), `failover` (one request), `session` (no read goes back in time), this file (the list).
+//! Reading order: `report` and `site` (health), `decisions` and `failover` (one request), `session` (no read goes back in time), this
+//! file (the list).
 
+pub mod decisions;
 mod failover;
+mod report;
 mod session;
 mod site;
 mod threads;
@@ -12,13 +15,14 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use serde_json::Value;
 
-pub(crate) use failover::SiteRequest;
+pub(crate) use decisions::SiteRequest;
 pub(crate) use site::Site;
 
 use crate::config::server_url;
 use crate::{ApiCall, Client};
+use decisions::SiteView;
+use report::{Health, Membership, SiteReport};
 use session::Session;
-use site::{Health, Membership};
 
 pub(crate) const SITES_MAX: usize = 16;
 
@@ -57,19 +61,12 @@ impl Sites {
         self.configured.len() > 1 || !self.learned.lock().is_empty()
     }
 
-    /// Returns the first of the healthiest `candidates` that belong to the set; `None` if all are down.
-    fn best_of(&self, client: &Client, candidates: &[Arc<Site>]) -> Option<Arc<Site>> {
-        // In parallel, so that silent machines cost one probe's timeout together.
-        if candidates.first().is_some_and(|first| !first.is_ready_soon(client)) {
-            candidates.iter().for_each(|site| site.prefetch(client));
-        }
-        let best = |least| candidates.iter().find(|site| site.health(client) >= least && !self.is_foreign(client, site));
-        [Health::Ready, Health::CutOff].into_iter().find_map(best).cloned()
+    fn probed_by<'a>(&'a self, client: &'a Client) -> ProbedSites<'a> {
+        ProbedSites { sites: self, client, all: self.all() }
     }
 
-    /// Reports whether `site` is outside of the set, as the replacement of a lost site is until its activation.
     fn is_foreign(&self, client: &Client, site: &Site) -> bool {
-        let own_set = match site.membership() {
+        let own_set = match site.report().membership {
             Membership::Unknown => return false,
             Membership::None => None,
             Membership::Set(set) if *self.set.lock().get_or_insert_with(|| set.clone()) == set => return false,
@@ -77,7 +74,7 @@ impl Sites {
         };
         let memberships = Vec::from_iter(self.all().iter().map(|site| {
             site.health(client);
-            site.membership()
+            site.report().membership
         }));
         let mut set = self.set.lock();
         *set = current_set(set.take(), &memberships);
@@ -95,6 +92,54 @@ impl Sites {
             }
         }
         *self.learned.lock() = learned;
+    }
+}
+
+/// The sites at the start of a request, and the client that probes them.
+struct ProbedSites<'a> {
+    sites: &'a Sites,
+    client: &'a Client,
+    all: Vec<Arc<Site>>,
+}
+
+impl ProbedSites<'_> {
+    /// Unless the first of `candidates` is ready, probes all in parallel, so that silent machines cost one probe's timeout together.
+    fn prefetch(&self, candidates: &[usize]) {
+        if candidates.first().is_some_and(|first| !self.all[*first].is_ready_soon(self.client)) {
+            candidates.iter().for_each(|site| self.all[*site].prefetch(self.client));
+        }
+    }
+
+    fn preferred(&self) -> Option<&Arc<Site>> {
+        let candidates = Vec::from_iter(0..self.all.len());
+        self.prefetch(&candidates);
+        decisions::best_of(self, &candidates).map(|site| &self.all[site])
+    }
+}
+
+impl SiteView for ProbedSites<'_> {
+    fn count(&self) -> usize {
+        self.all.len()
+    }
+
+    fn address(&self, site: usize) -> &str {
+        &self.all[site].address
+    }
+
+    fn health(&self, site: usize) -> Health {
+        self.all[site].health(self.client)
+    }
+
+    fn report(&self, site: usize) -> SiteReport {
+        self.all[site].report()
+    }
+
+    fn is_foreign(&self, site: usize) -> bool {
+        self.sites.is_foreign(self.client, &self.all[site])
+    }
+
+    fn session(&self) -> &Session {
+        &self.sites.session
     }
 }
 
@@ -133,7 +178,7 @@ impl Client {
     #[must_use]
     pub fn at_preferred_site(&self) -> Self {
         let sites = &self.connection().sites;
-        let preferred = sites.has_choice().then(|| sites.best_of(self, &sites.all())).flatten();
+        let preferred = sites.has_choice().then(|| sites.probed_by(self).preferred().cloned()).flatten();
         preferred.map_or_else(|| self.clone(), |site| self.at_site(&site))
     }
 }

@@ -25,11 +25,11 @@ fn position_in(header: &str) -> Option<(u64, u64)> {
 
 /// The latest `X-Vault-Index` of all responses.
 #[derive(Debug, Default)]
-pub(super) struct Session(Mutex<Option<SeenIndex>>);
+pub struct Session(Mutex<Option<SeenIndex>>);
 
 impl Session {
     /// Records the index of `response`. `site` is its sender, if that has reached the index.
-    pub fn observe(&self, site: Option<&str>, response: &ProxiedResponse) {
+    pub(super) fn observe(&self, site: Option<&str>, response: &ProxiedResponse) {
         let Some((_, value)) = response.headers.iter().find(|(name, _)| name == INDEX) else { return };
         let header = String::from_utf8_lossy(value).into_owned();
         let Some(position) = position_in(&header) else { return };
@@ -40,12 +40,12 @@ impl Session {
     }
 
     /// Returns the index that `site` must reach.
-    pub fn index_for(&self, site: &str) -> Option<String> {
+    pub(super) fn index_for(&self, site: &str) -> Option<String> {
         self.0.lock().as_ref().filter(|latest| latest.site.as_deref() != Some(site)).map(|latest| latest.header.clone())
     }
 
     /// Drops an index that no reachable site has.
-    pub fn reset(&self) {
+    pub(super) fn reset(&self) {
         *self.0.lock() = None;
     }
 }

@@ -1,52 +1,24 @@
-//! The health of one site, from `sys/ready/portable`. Probes run only while there are requests.
+//! The probes of one site. They run only while there are requests.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
-use serde_json::Value;
 
+use super::report::{Health, PROBE_INTERVAL, PROBE_PATH, PROBE_TIMEOUT, SiteReport};
 use crate::{Client, ProxiedResponse};
 use coffer_types::Secret;
 
-const PROBE_INTERVAL: Duration = Duration::from_millis(500);
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Age of the last result at which a request waits for the next one.
 const RESULT_AGE_MAX: Duration = Duration::from_secs(5);
 /// Time for the probe of the preferred site, before the others are probed too.
 const HEDGE_DELAY: Duration = Duration::from_millis(250);
-/// Limit of what a site reports.
-const FAILOVER_TIME_MAX: Duration = Duration::from_secs(900);
-
-/// From worst to best.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Health {
-    #[default]
-    Down,
-    /// Serves reads, and has no primary.
-    CutOff,
-    Ready,
-}
 
 #[derive(Debug, Default)]
 struct ProbeState {
-    health: Health,
+    report: SiteReport,
     probed_at: Option<Instant>,
     is_probing: bool,
-    /// Whether the server has the probe. Vault and OpenBao would ignore the mark of a repeated request.
-    checks_repetitions: bool,
-    membership: Membership,
-    failover_time: Duration,
-}
-
-/// The replication set that a site has reported.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) enum Membership {
-    /// The site has not responded, or is Vault or OpenBao.
-    #[default]
-    Unknown,
-    None,
-    Set(String),
 }
 
 impl ProbeState {
@@ -56,7 +28,7 @@ impl ProbeState {
 
     /// Reports whether a request waits for the probe in flight. It never waits for a site that was down, whose machines may be silent.
     fn is_awaited(&self) -> bool {
-        let was_down = self.probed_at.is_some() && self.health == Health::Down;
+        let was_down = self.probed_at.is_some() && self.report.health == Health::Down;
         self.is_probing && self.is_older_than(RESULT_AGE_MAX) && !was_down
     }
 }
@@ -79,14 +51,14 @@ impl Site {
     pub(super) fn health(self: &Arc<Self>, client: &Client) -> Health {
         let mut state = self.refresh(client);
         self.probed.wait_while(&mut state, |state| state.is_awaited());
-        state.health
+        state.report.health
     }
 
     /// Reports whether the site is known to be ready within a moment.
     pub(super) fn is_ready_soon(self: &Arc<Self>, client: &Client) -> bool {
         let mut state = self.refresh(client);
         self.probed.wait_while_for(&mut state, |state| state.is_awaited(), HEDGE_DELAY);
-        state.health == Health::Ready && !state.is_awaited()
+        state.report.health == Health::Ready && !state.is_awaited()
     }
 
     /// Starts a probe if a request would otherwise have to start one, and wait for it.
@@ -101,7 +73,7 @@ impl Site {
         if state.is_older_than(PROBE_INTERVAL) && !state.is_probing {
             let (site, client) = (self.clone(), client.at_site(self));
             state.is_probing =
-                std::thread::Builder::new().spawn(move || site.record(client.probe("sys/ready/portable", PROBE_TIMEOUT))).is_ok();
+                std::thread::Builder::new().spawn(move || site.record(client.probe(PROBE_PATH, PROBE_TIMEOUT).as_ref())).is_ok();
         }
         state
     }
@@ -109,41 +81,20 @@ impl Site {
     /// Makes the next call of [`Self::health`] wait for a probe.
     pub(super) fn suspect(&self) {
         let mut state = self.state.lock();
-        if state.health == Health::Ready {
+        if state.report.health == Health::Ready {
             state.probed_at = None;
         }
     }
 
-    pub(super) fn membership(&self) -> Membership {
-        self.state.lock().membership.clone()
+    pub(super) fn report(&self) -> SiteReport {
+        self.state.lock().report.clone()
     }
 
-    /// The time that a failover may take, as the site has reported it last.
-    pub(super) fn failover_time(&self) -> Duration {
-        self.state.lock().failover_time
-    }
-
-    pub(super) fn checks_repetitions(&self) -> bool {
-        self.state.lock().checks_repetitions
-    }
-
-    fn record(&self, response: Option<ProxiedResponse>) {
-        let body: Value = response.as_ref().and_then(|response| serde_json::from_slice(&response.body).ok()).unwrap_or_default();
-        let health = match response {
-            Some(response) if response.status < 500 => Health::Ready,
-            Some(_) if body["serves_reads"] == true => Health::CutOff,
-            _ => Health::Down,
-        };
+    fn record(&self, response: Option<&ProxiedResponse>) {
         let mut state = self.state.lock();
-        let checks_repetitions =
-            if body.is_null() && health == Health::Down { state.checks_repetitions } else { body["ready"].is_boolean() };
-        let membership = match (body["replication_set"].as_str(), body.get("replication_set")) {
-            (Some(set), _) => Membership::Set(set.to_owned()),
-            (None, Some(_)) => Membership::None,
-            (None, None) => Membership::Unknown,
-        };
-        let failover_time = body["failover_seconds"].as_u64().map_or(state.failover_time, Duration::from_secs).min(FAILOVER_TIME_MAX);
-        *state = ProbeState { health, probed_at: Some(Instant::now()), is_probing: false, checks_repetitions, membership, failover_time };
+        state.report.update(response);
+        state.probed_at = Some(Instant::now());
+        state.is_probing = false;
         self.probed.notify_all();
     }
 }
@@ -155,7 +106,9 @@ mod tests {
     #[test]
     fn a_request_waits_for_no_probe_of_a_site_that_was_down() {
         let long_ago = Instant::now().checked_sub(RESULT_AGE_MAX * 2);
-        let is_awaited = |health, probed_at| ProbeState { health, probed_at, is_probing: true, ..ProbeState::default() }.is_awaited();
+        let is_awaited = |health, probed_at| {
+            ProbeState { report: SiteReport { health, ..SiteReport::default() }, probed_at, is_probing: true }.is_awaited()
+        };
         assert!(!is_awaited(Health::Down, long_ago));
         assert!(is_awaited(Health::Down, None), "the first probe");
         assert!(is_awaited(Health::Ready, long_ago));
