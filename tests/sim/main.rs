@@ -42,6 +42,7 @@ mod patches;
 mod pipe;
 mod plan;
 mod policy_enforcement;
+mod proxy;
 mod returns;
 mod revoked_secondaries;
 mod rng;

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use coffer::cli::decisions::SiteRequest;
 use coffer::sdk::ByteStream;
 use coffer::sdk::external::web;
 use coffer::state_machine::ReplicationRole;
@@ -26,6 +27,7 @@ use crate::nemesis::FaultRun;
 use crate::net::{self, HostId};
 use crate::operator::{self, STEP, active, is_complete, join};
 use crate::plan::Fault;
+use crate::proxy::Proxy;
 use crate::rng::Rng;
 use crate::transport::raw;
 use crate::world::{DiskSnapshot, HostCommand, Simulation};
@@ -46,11 +48,13 @@ struct SimulatedSites {
     world: Arc<Simulation>,
     broker: OnceLock<BrokerHandler>,
     disk_copies: Mutex<BTreeMap<HostId, DiskSnapshot>>,
+    /// By their sites.
+    proxies: Mutex<BTreeMap<Vec<usize>, Arc<Proxy>>>,
 }
 
 /// Returns the sites of `world`.
 pub fn of(world: &Arc<Simulation>) -> Arc<dyn Testbed> {
-    Arc::new(SimulatedSites { world: world.clone(), broker: OnceLock::new(), disk_copies: Mutex::default() })
+    Arc::new(SimulatedSites { world: world.clone(), broker: OnceLock::new(), disk_copies: Mutex::default(), proxies: Mutex::default() })
 }
 
 /// Runs `script`, and reports each broken promise as a failure.
@@ -210,6 +214,21 @@ impl Testbed for SimulatedSites {
         }
     }
 
+    async fn send_through_proxy(&self, sites: &[usize], request: Request) -> Option<Response> {
+        let proxy = {
+            let mut proxies = self.proxies.lock().expect("no holder of this lock panics");
+            proxies.entry(sites.to_vec()).or_insert_with(|| Proxy::start(&self.world, sites)).clone()
+        };
+        let Request { method, path, token, mut headers, body, .. } = request;
+        headers.extend((!token.is_empty()).then(|| ("x-vault-token".to_owned(), token)));
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let response = proxy.send(SiteRequest { method, path: format!("/v1/{path}"), headers, body: body.into() }).await;
+        Some(response.map_or_else(Response::default, |response| {
+            let body = serde_json::from_slice(&response.body).unwrap_or_default();
+            Response { status: response.status, body, ..Response::default() }
+        }))
+    }
+
     async fn stop(&self, site: usize) {
         self.world.plan.all_of(site).into_iter().for_each(|host| self.stop_host(host));
         sleep(Duration::from_millis(20)).await;
@@ -262,7 +281,7 @@ impl Testbed for SimulatedSites {
                 PartialFault::ThinLine(rate) => net.limit_rate(site, is_on.then_some(rate)),
                 PartialFault::OneWay(other) => plan.all_of(other).into_iter().for_each(|to| net.set_firewalled(host, to, is_on)),
                 PartialFault::ClockJump(seconds) => {
-                    let offset = i64::from(plan.conditions.location(site).skew_ms) + if is_on { seconds * 1000 } else { 0 };
+                    let offset = plan.conditions.location(site).skew_ms + if is_on { seconds * 1000 } else { 0 };
                     self.world.slot(host).clock.offset.store(offset, std::sync::atomic::Ordering::Relaxed);
                 }
                 PartialFault::LargePackets => net.drop_large_packets(site, is_on),

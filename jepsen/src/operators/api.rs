@@ -22,6 +22,11 @@ impl Response {
         !(400..500).contains(&self.status)
     }
 
+    /// Reports whether the response has a token or a lease that all sites accept.
+    pub(super) fn is_portable(&self) -> bool {
+        self.is_ok() && !self.mentions("local to this site")
+    }
+
     pub(super) fn mentions(&self, text: &str) -> bool {
         self.body.to_string().contains(text)
     }

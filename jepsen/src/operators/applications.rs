@@ -36,10 +36,6 @@ struct Lease {
     expiry: Duration,
 }
 
-fn is_portable(response: &Response) -> bool {
-    response.is_ok() && !response.mentions("local to this site")
-}
-
 impl Sites {
     pub async fn enable_portable(&self) -> Result<(), String> {
         self.require(0, "sys/auth/approle", json!({ "type": "approle" })).await?;
@@ -125,7 +121,7 @@ impl Sites {
         if responses.iter().all(Response::is_ok) {
             self.violate_if_strict("4: a single-use secret ID logs in once", format!("sites {sites:?}"));
         }
-        let (login, response) = logins.into_iter().zip(responses).find(|(_, response)| is_portable(response))?;
+        let (login, response) = logins.into_iter().zip(responses).find(|(_, response)| response.is_portable())?;
         Some(Application { login, token: text(&response.body["auth"]["client_token"]), token_expiry, lease: None })
     }
 
@@ -162,7 +158,7 @@ impl Sites {
         } else {
             let response = self.send_as(site, app, "GET", CREDENTIALS, Value::Null).await;
             let (id, username) = (text(&response.body["lease_id"]), text(&response.body["data"]["username"]));
-            app.lease = is_portable(&response).then_some(Lease { id, username, expiry });
+            app.lease = response.is_portable().then_some(Lease { id, username, expiry });
         }
         self.record_promise(app);
     }

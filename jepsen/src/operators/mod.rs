@@ -21,6 +21,7 @@ mod ledger;
 mod mounts;
 mod oracle;
 mod partial;
+mod proxied;
 mod register;
 mod roles;
 mod root_credential;
@@ -84,6 +85,9 @@ pub async fn run(testbed: Arc<dyn Testbed>, script: Script) -> Result<Outcome, S
     }
     if sites.script.is_portable {
         clients.spawn(sites.clone().run_applications());
+    }
+    for home in sites.complete_sites().into_iter().filter(|_| sites.script.has_time_faults) {
+        clients.spawn(sites.clone().run_proxied_application(home));
     }
     if sites.script.has_history {
         clients.spawn(sites.clone().cause_and_undo_accidents());

@@ -218,7 +218,7 @@ pub struct Script {
     pub is_portable: bool,
     /// Whether the set keeps a history, and accidents are undone.
     pub has_history: bool,
-    /// Whether clocks jump, and logins arrive again after their tokens were revoked.
+    /// Whether clocks jump, logins arrive again after their tokens were revoked, and some applications use proxies.
     pub has_time_faults: bool,
     /// By site; empty if all are in one region.
     pub locations: Vec<Location>,

@@ -46,6 +46,9 @@ impl Sites {
         if self.script.is_portable {
             self.enable_portable().await?;
         }
+        if self.script.has_time_faults {
+            self.enable_proxied_applications().await?;
+        }
         if self.script.has_history {
             self.require(0, "sys/config/history", json!({ "retention": "72h" })).await?;
             self.cause_accident(0, 0).await.ok_or("the first accident has failed")?;

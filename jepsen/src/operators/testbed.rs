@@ -194,6 +194,8 @@ pub trait Testbed: Send + Sync + 'static {
     fn observe_rows(&self, observer: RowObserver);
     /// Sends a request to the active node of a site.
     async fn send(&self, site: usize, request: Request) -> Response;
+    /// Sends a request through the proxy that has the addresses of `sites`, in this order. Returns `None` if the testbed has no proxies.
+    async fn send_through_proxy(&self, sites: &[usize], request: Request) -> Option<Response>;
 
     /// Turns off the machine of the active node, so that it drops all packets. Returns that node; `None` if the site can't spare it.
     fn power_off_active_node(&self, site: usize) -> Option<usize>;

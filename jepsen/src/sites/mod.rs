@@ -230,6 +230,11 @@ impl Testbed for RealSites {
         Some(node.link)
     }
 
+    /// Real proxies are those of `jepsen run --proxy`.
+    async fn send_through_proxy(&self, _: &[usize], _: Request) -> Option<Response> {
+        None
+    }
+
     fn power_on_node(&self, link: usize) {
         lock(&self.silenced).remove(&link).into_iter().for_each(|rules| self.network.remove(rules));
         self.world.nodes().filter(|node| node.link == link).for_each(|node| self.start_node(node));
