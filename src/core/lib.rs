@@ -196,6 +196,10 @@ impl Core {
     pub fn can_commit_portable(&self) -> bool {
         self.pipeline.sites.can_commit_portable()
     }
+    /// Reports whether a majority of the cluster's nodes has another time than this one.
+    pub fn is_clock_outvoted(&self) -> bool {
+        self.context.is_clock_outvoted()
+    }
     /// The performance replication set of this cluster.
     pub fn replication_set(&self) -> Option<String> {
         self.context.store.role().set().map(ToString::to_string)

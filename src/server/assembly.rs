@@ -106,7 +106,7 @@ impl Assembly {
         let observer = CoreObserver::new();
         let feeds = [WalLog::Performance, WalLog::Dr].map(|log| Feed::new(store.clone(), log));
         let observers = Arc::new(Observers { core: observer.clone(), feeds: feeds.clone() });
-        let raft_options = raft::RaftConfig { member: Some(me.clone()), ..raft_options };
+        let raft_options = raft::RaftConfig { member: Some(me.clone()), clock: clock.clone(), ..raft_options };
         let raft = Arc::new(raft::start(raft_options, store.clone(), transport, observers).await?);
         let sites = SiteTransport::new(site_dialer);
         let (contact, dr_contact) = (watch::Sender::new(None), watch::Sender::new(None));

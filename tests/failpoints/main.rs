@@ -20,6 +20,7 @@ use coffer_testkit::cluster::{Cluster, Node, Set, performance};
 use coffer_testkit::{Postgres, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
+const CLOCK_OFFSET: &str = "COFFER_CLOCK_OFFSET_MS";
 
 #[test]
 fn a_panic_in_raft_ends_the_process() {
@@ -66,6 +67,35 @@ fn the_admin_socket_returns_the_state_and_sets_the_clock() {
     assert_eq!(node.chaos("clock offset 3600000"), "ok");
     assert!((3590..3700).contains(&(now() - time_before)));
     assert!(node.chaos("failpoint nowhere kill").starts_with("error: "));
+}
+
+#[test]
+fn a_node_that_starts_with_a_wrong_clock_revokes_nothing_and_steps_down() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(folder.path(), "clock", 3);
+    let (root, keys) = (cluster.root.clone(), cluster.keys.clone());
+    let created = cluster.active().put_ok("auth/token/create", &root, &json!({ "ttl": "1h" }));
+    let token = created["auth"]["client_token"].as_str().unwrap();
+    let wrong = (cluster.active_index() + 1) % 3;
+    cluster.nodes[wrong].kill();
+    cluster.nodes[wrong].env.push((CLOCK_OFFSET, "7200000".to_owned()));
+    cluster.restart(wrong, &keys);
+
+    let node = &cluster.nodes[wrong];
+    wait_until("the probe names the clock", TIMEOUT, || node.get("sys/ready", "").unwrap().1["reason"].to_string().contains("clock"));
+    wait_until("the node has led, and has stepped down", TIMEOUT * 3, || {
+        let has_stepped_down = std::fs::read_to_string(node.log_path()).unwrap().contains("stepping down");
+        if let Ok(active) = cluster.find_active()
+            && active != wrong
+            && !has_stepped_down
+        {
+            let _ = cluster.nodes[active].put("sys/step-down", &root, &json!({}));
+        }
+        has_stepped_down
+    });
+    for node in &cluster.nodes {
+        wait_until("the token is valid", TIMEOUT, || node.get("auth/token/lookup-self", token).unwrap().0 == 200);
+    }
 }
 
 fn hit_by(node: &Node) -> BTreeSet<String> {
@@ -228,9 +258,9 @@ mod services {
                     cluster.nodes[0].has_exited()
                 });
                 cluster.nodes[0].kill();
+                cluster.nodes[0].env.push((CLOCK_OFFSET, "70000".to_owned()));
                 cluster.restart(0, &keys);
                 let node = cluster.active();
-                assert_eq!(node.chaos("clock offset 70000"), "ok");
                 let leases = || node.call("LIST", "sys/leases/lookup/database/creds/app", &root, None).unwrap().1["data"]["keys"].clone();
                 wait_until("users without a lease are dropped", TIMEOUT, || {
                     let leased_users: BTreeSet<String> = leases()

@@ -1,8 +1,13 @@
 //! Wall clock offset, set by tests. `types::SystemClock` adds it; timers don't see it.
 
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-static OFFSET_MS: AtomicI64 = AtomicI64::new(0);
+/// The offset with which a process starts. Unlike a later one, it is no jump.
+const VARIABLE: &str = "COFFER_CLOCK_OFFSET_MS";
+
+static OFFSET_MS: LazyLock<AtomicI64> =
+    LazyLock::new(|| AtomicI64::new(std::env::var(VARIABLE).map_or(0, |offset| offset.parse().expect("the clock offset is a number"))));
 
 /// Largest offset in either direction: ten years.
 pub const OFFSET_MS_MAX: i64 = 10 * 366 * 24 * 3_600_000;

@@ -120,6 +120,9 @@ pub const JOIN_REMOVE_MAX: Duration = Duration::from_secs(10);
 /// How long a leader retries to add a node while other membership changes are running.
 pub const JOIN_ADD_MAX: Duration = Duration::from_secs(120);
 
+/// Wall clocks that differ by more disagree. Far above the delay of any probe.
+pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(300);
+
 /// A step of the wall clock of this size or more is a jump.
 pub const CLOCK_JUMP_MIN: Duration = Duration::from_secs(10);
 

@@ -1,12 +1,8 @@
 //! Decides from the voters' comparisons whether a site's wall clock is wrong.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use crate::VoterId;
-
-/// Clocks that differ by more disagree. Far above the delay of any probe.
-pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(300);
 
 /// Reports whether a majority of all `voters` agree with each other on a time that `id` doesn't have. `disagreements` has the voters that
 /// respond, each with those whose clocks differ from its own.

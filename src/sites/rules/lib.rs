@@ -11,7 +11,7 @@
 //! | May a secondary confirm the write that it has forwarded? | [`Delegation`] |
 //! | Which secondaries confirm writes? | [`InSyncList`] |
 //! | Which site may the failover group elect? | [`GroupState`] |
-//! | Would the set survive the loss of its primary? | [`check_readiness`] |
+//! | Would the set survive the loss of its primary? | [`Outlook::expected_pause`] |
 //!
 //! Not here: input and output (`core::set`), running the failover group (`coffer_failover`).
 
@@ -30,7 +30,7 @@ mod readiness;
 mod role;
 
 pub use catch_up::{CatchUpMeter, LogSample};
-pub use clocks::{CLOCK_TOLERANCE, is_outvoted};
+pub use clocks::is_outvoted;
 pub use confirmation::{Confirmation, Durability, LogState, Reliance};
 pub use delegation::{Delegation, Primacy};
 pub use election::{Candidates, Election, GroupState, Rank, Registrant, SecondaryKind, VoterId};

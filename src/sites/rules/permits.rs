@@ -62,7 +62,7 @@ pub enum PermitError {
     NoConfirmation,
     #[error("this cluster is held after a move or a restore")]
     Held,
-    #[error("the clock of this node has jumped, or differs from those of the other sites")]
+    #[error("the clock of this node has jumped, or differs from those of the others")]
     ClockInDoubt,
 }
 

@@ -23,7 +23,8 @@ use super::network::transport::{Receiver, Transport};
 use super::proposals::{Proposals, RaftStopped};
 use super::types::{MemberInfo, Payload, Types};
 use super::{
-    CommitError, Consensus, Member, MembershipError, PeerContacts, RaftStatus, StabilizationTime, StaleReadError, membership, metrics,
+    ClockStanding, CommitError, Consensus, Member, MembershipError, PeerContacts, RaftStatus, StabilizationTime, StaleReadError,
+    membership, metrics,
 };
 use coffer_pool::run_blocking;
 use coffer_state_machine::{ApplyOutcome, Command, DrCommand, encode_command};
@@ -51,6 +52,7 @@ pub struct Raft {
     follower_reads: Arc<FollowerReads>,
     status: watch::Receiver<RaftStatus>,
     unrecovered_writes: watch::Receiver<Option<u64>>,
+    clock_standing: watch::Receiver<ClockStanding>,
     stabilization_time: Arc<OnceLock<StabilizationTime>>,
     closing: Arc<AtomicBool>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
@@ -67,6 +69,7 @@ impl Raft {
         follower_reads: Arc<FollowerReads>,
         status: watch::Receiver<RaftStatus>,
         unrecovered_writes: watch::Receiver<Option<u64>>,
+        clock_standing: watch::Receiver<ClockStanding>,
         stabilization_time: Arc<OnceLock<StabilizationTime>>,
         closing: Arc<AtomicBool>,
         tasks: Vec<JoinHandle<()>>,
@@ -84,6 +87,7 @@ impl Raft {
             follower_reads,
             status,
             unrecovered_writes,
+            clock_standing,
             stabilization_time,
             closing,
             tasks: Mutex::new(tasks),
@@ -227,6 +231,10 @@ impl Consensus for Raft {
 
     fn set_stabilization_time(&self, source: StabilizationTime) {
         self.stabilization_time.get_or_init(|| source);
+    }
+
+    fn clock_standing(&self) -> ClockStanding {
+        *self.clock_standing.borrow()
     }
 
     fn set_sealed(&self, is_sealed: bool) {

@@ -5,6 +5,7 @@
 //! entries (`state_machine`), keys (`barrier`), gRPC (`cluster`).
 
 mod apply;
+mod clocks;
 mod config;
 mod fatal;
 mod handle;
@@ -34,6 +35,7 @@ use async_trait::async_trait;
 use tokio::sync::watch;
 
 pub use apply::adapter::last_applied;
+pub use clocks::ClockStanding;
 pub use fatal::install_panic_abort;
 #[cfg(feature = "sim")]
 pub use fatal::simulated;
@@ -93,7 +95,7 @@ pub struct RaftStatus {
     pub peers: Vec<Peer>,
     /// Whether this node was removed from the group.
     pub is_removed: bool,
-    /// While this node leads with slow connections: the voter with much faster ones, which should lead instead.
+    /// While this node leads with slow connections, a full disk or a wrong clock: the voter that should lead instead.
     pub transfer_target: Option<NodeId>,
     /// Whether a change of voters is between its two entries. Then only voters of both sets are shown as voters, and others may still be
     /// part of one quorum.
@@ -206,6 +208,10 @@ pub trait Consensus: Send + Sync + 'static {
     /// `None` while that is unknown.
     fn unrecovered_writes(&self) -> Option<u64> {
         None
+    }
+    /// Returns how the wall clock of this node compared with those of the voters, when a majority last responded.
+    fn clock_standing(&self) -> ClockStanding {
+        ClockStanding::Agreed
     }
     /// Reports to the leader whether this node is sealed, and so can't become active.
     fn set_sealed(&self, is_sealed: bool) {

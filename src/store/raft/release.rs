@@ -26,6 +26,11 @@ use coffer_telemetry::LogRateLimit;
 use coffer_types::NodeId;
 use coffer_types::release::{Release, upgraded_row};
 
+/// Reports whether a node has refused a ping because its release is earlier than the body of that ping.
+pub fn is_unknown_request(error: &TransportError) -> bool {
+    error.to_string().contains(MALFORMED)
+}
+
 /// Checks the releases of the other nodes.
 pub struct ReleaseGate {
     transport: Arc<dyn Transport>,
@@ -52,7 +57,7 @@ impl ReleaseGate {
         match timeout(time_limit, request).await.unwrap_or(Err(TransportError::Timeout)) {
             Ok(response) => Ok(Release::of(&decode::<Vec<String>>(&response).unwrap_or_default())),
             // The first releases don't have this request.
-            Err(error) if error.to_string().contains(MALFORMED) => Ok(Release::Unsupported),
+            Err(error) if is_unknown_request(&error) => Ok(Release::Unsupported),
             Err(error) => Err(error),
         }
     }

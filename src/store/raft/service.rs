@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use super::apply::adapter::{StateMachine, stored_state};
 use super::apply::compaction::Compaction;
 use super::apply::snapshot::SnapshotStore;
+use super::clocks::{ClockComparison, ClockStanding};
 use super::config::{config, heartbeat_timeout};
 use super::handle::Raft;
 use super::leader::fast_election::{FastElection, campaign_until_led};
@@ -44,10 +45,10 @@ use super::{ApplyObserver, Member, RaftStatus};
 use coffer_pool::run_blocking;
 use coffer_storage::StateStore;
 use coffer_telemetry::LogRateLimit;
-use coffer_types::NodeId;
+use coffer_types::{Clock, NodeId, SystemClock};
 
 /// Configuration of this node's part in the group.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct RaftConfig {
     /// This node.
     pub node_id: NodeId,
@@ -59,6 +60,8 @@ pub struct RaftConfig {
     pub folder: PathBuf,
     /// File system of the log.
     pub disk: Arc<dyn LogFileSystem>,
+    /// The wall clock, which is only compared with those of the others.
+    pub clock: Arc<dyn Clock>,
     /// Interval of heartbeats.
     pub heartbeat_interval: Duration,
     /// Shortest and longest election timeout. The longest is also the length of the leader lease.
@@ -85,6 +88,7 @@ impl RaftConfig {
             api_hosts: Vec::new(),
             folder: folder.into(),
             disk: Arc::new(SystemDisk),
+            clock: Arc::new(SystemClock),
             heartbeat_interval: Duration::from_millis(100),
             election_timeout: (Duration::from_millis(300), Duration::from_millis(500)),
             lease_reads: false,
@@ -235,6 +239,7 @@ pub async fn start(
         log: log_control.clone(),
         applied: last_applied.clone(),
         addresses: addresses.clone(),
+        clock: options.clock.clone(),
         fence: Arc::new(Fence { raft: raft.clone(), log: log_control.clone(), said: LogRateLimit::default() }),
         release_gate: release_gate.clone(),
         catch_up: catch_up.clone(),
@@ -293,6 +298,16 @@ pub async fn start(
     );
     let (member, api_hosts, folder) = (options.member.clone(), options.api_hosts.clone(), options.folder.clone());
     let guard = tokio::spawn(release_gate.clone().raise_guard(options.disk.clone(), folder.clone(), last_applied.clone()));
+    let (standing, clock_standing) = watch::channel(ClockStanding::Unknown);
+    let clocks = ClockComparison {
+        clock: options.clock.clone(),
+        transport: transport.clone(),
+        status: status.clone(),
+        round_trips: round_trips.clone(),
+        patience: stall,
+        standing,
+        transfer_target: transfer_target.clone(),
+    };
     let compaction = Compaction { raft: raft.clone(), store: store.clone(), log: log_control.clone(), options };
     let removal = tokio::spawn(pause_while_removed(raft.clone(), status.clone(), compaction.options.heartbeat_interval));
     let latency_task = tokio::spawn(latency_monitor.watch(round_trips.clone(), transfer_target));
@@ -301,7 +316,12 @@ pub async fn start(
     let mut tasks =
         vec![elections, watching, removal, latency_task, quorum, space, tokio::spawn(compaction.run()), tokio::spawn(succession.run())];
     let (counter, unrecovered_writes) = UnrecoveredWrites::new(transport.clone(), status.clone(), log_control.clone(), folder);
-    tasks.extend([guard, tokio::spawn(release_gate.check_leaders(status.clone())), tokio::spawn(counter.run())]);
+    tasks.extend([
+        guard,
+        tokio::spawn(release_gate.check_leaders(status.clone())),
+        tokio::spawn(counter.run()),
+        tokio::spawn(clocks.run()),
+    ]);
     let follower_reads = FollowerReads::new(raft.clone(), transport.clone(), last_applied);
     if let Some(me) = member {
         let announcer = Announcer {
@@ -325,6 +345,7 @@ pub async fn start(
         follower_reads,
         status,
         unrecovered_writes,
+        clock_standing,
         stabilization_time,
         closing,
         tasks,

@@ -1,5 +1,6 @@
 //! Tests of a Raft group with three nodes in one process.
 
+mod clocks;
 mod latency;
 mod release;
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::NodeContext;
 use crate::base::portable;
+use coffer_raft::ClockStanding;
 use coffer_rules::{Action, PermitError, SiteConditions};
 use coffer_sdk::EngineError;
 use coffer_types::{Scope, Timestamp};
@@ -33,9 +34,9 @@ impl NodeContext {
         coffer_rules::permits(&conditions, action)
     }
 
-    /// Reports whether the wall clock has jumped, or a majority of the voters has another time. Then nothing is destroyed by that clock.
+    /// Reports whether the wall clock has jumped, lacks a majority in its cluster, or is wrong. Then nothing is destroyed by that clock.
     pub fn is_clock_in_doubt(&self) -> bool {
-        self.clock.since_jump().is_some() || self.has_wrong_clock()
+        self.clock.since_jump().is_some() || self.raft.clock_standing() != ClockStanding::Agreed || self.has_wrong_clock()
     }
 
     /// Reports whether a majority of the voters has another time, or may be about to report that. Then another site should judge expiry.
@@ -58,9 +59,14 @@ impl NodeContext {
         Ok(now.max(Timestamp(renewed_ms.unwrap_or_default())))
     }
 
-    /// Reports whether a majority of the voters has another time.
+    /// Reports whether a majority of the cluster's nodes has another time.
+    pub fn is_clock_outvoted(&self) -> bool {
+        self.raft.clock_standing() == ClockStanding::Outvoted
+    }
+
+    /// Reports whether a majority of the cluster's nodes, or of the failover group, has another time.
     pub fn has_wrong_clock(&self) -> bool {
-        self.gate().is_some_and(|gate| gate.has_wrong_clock())
+        self.is_clock_outvoted() || self.gate().is_some_and(|gate| gate.has_wrong_clock())
     }
 
     /// Checks that this cluster may change an external system for rows of `scope`. After an outage, waits until it knows that it was not

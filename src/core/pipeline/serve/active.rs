@@ -20,8 +20,8 @@ use crate::pipeline::stages::{
     Attempt, AttemptOptions, CONTROL_GROUP_REQUESTS, Failure, Next, Retries, check_endpoint, consumes_token_use,
 };
 use coffer_barrier::Txn;
-use coffer_rules::CLOCK_TOLERANCE;
 use coffer_sdk::{EngineError, Operation, WriteScope};
+use coffer_types::limits::CLOCK_TOLERANCE;
 
 const REPLACED: &str = "Another cluster has replaced this primary. Secrets, users and policies here may be outdated.";
 

@@ -60,7 +60,7 @@ impl Pipeline {
     /// Reports whether this node is the standby of an active node, in a cluster that serves clients.
     fn is_open_for_reads(&self) -> bool {
         let has_active = matches!(self.lifecycle.node_state(), NodeState::Standby { active: Some(_) });
-        let is_current = self.gate.staleness().is_none() && !self.gate.policy().has_lost_lease;
+        let is_current = self.gate.staleness().is_none() && !self.gate.policy().has_lost_lease && !self.context.is_clock_outvoted();
         has_active && !self.context.is_sealed() && self.context.store.capabilities().is_ready && is_current
     }
 

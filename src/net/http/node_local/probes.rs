@@ -31,7 +31,13 @@ impl Readiness {
     pub fn respond(self, core: &Core, expected_set: Option<&str>) -> HttpResponse {
         let set = core.replication_set();
         let is_foreign = expected_set.is_some_and(|expected| set.as_deref() != Some(expected));
-        let readiness = if is_foreign { Self::failed("this cluster is not a member of the replication set in the query") } else { self };
+        let readiness = if is_foreign {
+            Self::failed("this cluster is not a member of the replication set in the query")
+        } else if self.obstacle.is_none() && core.is_clock_outvoted() {
+            Self::failed("the clock of this node differs by more than five minutes from those of the other nodes")
+        } else {
+            self
+        };
         let mut body = json!({ "ready": readiness.obstacle.is_none() });
         if let Some(reason) = readiness.obstacle {
             body["reason"] = reason.into();

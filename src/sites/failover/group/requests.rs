@@ -13,7 +13,8 @@ use super::Group;
 use crate::message::{AppendResponse, Operation, Reply, Request, last_log_id};
 use crate::store::Store;
 use crate::{Envelope, GroupState, Response, Types};
-use coffer_rules::{CLOCK_TOLERANCE, VoterId};
+use coffer_rules::VoterId;
+use coffer_types::limits::CLOCK_TOLERANCE;
 
 type HandlerResult = Result<Reply, Box<dyn Error + Send + Sync>>;
 

@@ -25,7 +25,7 @@ use super::addresses::Addresses;
 use super::contact::LeaderLastSeen;
 use super::transport::{RaftRpc, Receiver};
 use super::wire::{
-    AppendResponse, LeaderClaim, RELEASE_REQUEST, REMOVED, SnapshotHead, decode, decode_append, decode_vote_request, encode,
+    AppendResponse, CLOCK_REQUEST, LeaderClaim, RELEASE_REQUEST, REMOVED, SnapshotHead, decode, decode_append, decode_vote_request, encode,
     encode_append_response,
 };
 use crate::apply::adapter::StateMachine;
@@ -40,7 +40,7 @@ use crate::recovery::fence::Fence;
 use crate::recovery::unrecovered_writes::{self, RecoveryPoint, RecoveryPointRequest};
 use crate::release::ReleaseGate;
 use crate::types::{LogId, Snapshot, Types};
-use coffer_types::{NodeId, release};
+use coffer_types::{Clock, NodeId, release};
 
 /// Size of the committed entries that may wait to be applied, in bytes. openraft reads all of them into memory at once.
 pub const UNAPPLIED_BYTES_MAX: u64 = 16 * 1024 * 1024;
@@ -52,6 +52,7 @@ pub struct GatedReceiver {
     /// The last entry that this node has applied.
     pub applied: watch::Receiver<Option<LogId>>,
     pub addresses: Addresses,
+    pub clock: Arc<dyn Clock>,
     pub fence: Arc<Fence>,
     pub release_gate: Arc<ReleaseGate>,
     pub catch_up: Arc<CatchUp>,
@@ -149,6 +150,7 @@ impl GatedReceiver {
             }
             RaftRpc::Reach => self.latency_monitor.measure_majority_latency().await,
             RaftRpc::Ping if message == RELEASE_REQUEST => Ok(encode(&release::NAMES)),
+            RaftRpc::Ping if message == CLOCK_REQUEST => Ok(encode(&self.clock.now().0)),
             RaftRpc::Ping if message.is_empty() => Ok(Bytes::new()),
             RaftRpc::Ping => {
                 let request: RecoveryPointRequest = decode(&message)?;

@@ -26,7 +26,7 @@ pub enum RaftRpc {
     TransferLeader,
     /// Measures the round trip to a majority.
     Reach,
-    /// Ping. With a body, a removed node requests the recovery point of the group (`raft::unrecovered_writes`).
+    /// Ping. With a body, it requests a node's release, its time, or the recovery point of the group (`raft::unrecovered_writes`).
     Ping,
     /// Announces another address of the sender.
     Announce,

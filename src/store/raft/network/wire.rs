@@ -32,6 +32,9 @@ pub struct LeaderClaim {
 /// A ping with this body requests the names of a node's release.
 pub const RELEASE_REQUEST: &[u8] = b"features";
 
+/// A ping with this body requests a node's wall time, in milliseconds.
+pub const CLOCK_REQUEST: &[u8] = b"clock";
+
 /// Response to a candidate that was removed from the group by an entry that its log lacks, instead of a vote.
 pub const REMOVED: &[u8] = b"removed";
 
