@@ -39,6 +39,7 @@ step "random operators at sync-strict" simulate SEEDS=100000..100003 ARGS=--oper
 step "a demotion during rotate-root" simulate SEEDS=100019..100019 ARGS=--operators
 step "a failover after a DR failover of a secondary" simulate SEEDS=100064..100064 ARGS=--operators
 step "automatic failover" simulate SEEDS=200000..200003 ARGS=--operators
+step "a voter with a DR secondary, behind a thin line" simulate SEEDS=200024..200024 ARGS=--operators
 step "random operators with automatic failover" simulate SEEDS=300000..300003 ARGS=--operators
 step "portable tokens and leases" simulate SEEDS=600000..600003 ARGS=--operators
 step "a DR failover and back" simulate SEEDS=600021..600021 ARGS=--operators

@@ -5,7 +5,7 @@
 use super::portable_id::{is_portable, scope_of};
 use coffer_plugin::PluginType;
 use coffer_sdk::MountClass;
-use coffer_state_machine::{COPIED, WalLog};
+use coffer_state_machine::{COPIED, UNCOPIED_VOTER, WalLog};
 use coffer_types::{KeyPrefix, Month, NamespaceId, RowKey, Scope, SetId};
 
 /// Path prefix of the core's own rows. Rows of a mount start with the id of the mount.
@@ -242,6 +242,10 @@ pub fn replication_config(scope: Scope) -> RowKey {
 }
 /// This cluster's vote, log and state in the failover group.
 pub fn failover_voter() -> RowKey {
+    RowKey::node(UNCOPIED_VOTER)
+}
+/// Stored by 0.3.0, and until the upgrade is finished: the [`failover_voter`], as a row that DR secondaries copy.
+pub fn copied_failover_voter() -> RowKey {
     RowKey::node("sys/replication/failover/voter")
 }
 /// Exists from a manual promotion until the failover group has recorded it.

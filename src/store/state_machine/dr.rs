@@ -25,11 +25,14 @@ pub fn copied_role() -> RowKey {
 /// Chunks of uploaded snapshots. They are not copied.
 const UPLOADS: &str = "sys/restore/";
 
+/// A cluster's vote and log in the failover group. A copy has its own, and on a thin line each vote would delay the next.
+pub const UNCOPIED_VOTER: &str = "sys/replication/failover/own-voter";
+
 /// Key at which a DR secondary stores the primary's row `key`; `None` if the row is not copied.
 pub fn copied_key(key: &RowKey) -> Option<RowKey> {
     match key.scope {
         Scope::Shared | Scope::Local => Some(key.clone()),
-        Scope::Node if key.path.starts_with(UPLOADS) => None,
+        Scope::Node if key.path.starts_with(UPLOADS) || &*key.path == UNCOPIED_VOTER => None,
         Scope::Node => Some(RowKey::of_parts(Scope::Node, &[COPIED, &key.path])),
     }
 }

@@ -32,7 +32,7 @@ pub use codec::{
 };
 pub use command::{Batch, Ciphertext, Command, Op, Precondition, Restore};
 pub use divergence::{DivergencePoint, DivergenceSearch, HISTORY_PROBES_MAX, HistoryRange};
-pub use dr::{COPIED, DrCommand, DrRecord, DrState, ShippedDrRecord, copied_key, copied_role};
+pub use dr::{COPIED, DrCommand, DrRecord, DrState, ShippedDrRecord, UNCOPIED_VOTER, copied_key, copied_role};
 pub use key_uses::{KeyTerm, KeyUse, KeyUses};
 pub use lease_counts::{decode_lease_count, encode_lease_count, lease_count};
 pub use merkle::{PAGES, PageId, PageSum, item_hash, page_of, root_of};

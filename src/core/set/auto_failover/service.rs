@@ -10,8 +10,8 @@ use tokio::time::{sleep, timeout};
 
 use super::Supervisor;
 use super::tracker::CandidateTracker;
-use crate::base::{ActiveNodeService, BackgroundTask, StartError, keys};
-use crate::set::record::own_identity;
+use crate::base::{ActiveNodeService, BackgroundTask, StartError};
+use crate::set::record::{own_identity, read_voter, write_voter};
 use coffer_failover::{Envelope, Group, GroupConfig, Host, Response, SiteReport, StoredGroup, VoterService};
 use coffer_sdk::EngineError;
 use coffer_types::{Term, Timestamp};
@@ -161,7 +161,7 @@ impl Supervisor {
         self.gate.supervision.stop().await;
         let mut txn = self.performance.site.begin()?;
         let id = own_identity(&mut txn)?.cluster_id;
-        let stored = txn.get_json(&keys::failover_voter())?.unwrap_or_default();
+        let stored = read_voter(&mut txn)?;
         let group = Group::start(id, config.clone(), identity, stored, Arc::new(SiteHost(self.clone())), self.voter_client.clone());
         let group = group.await.map_err(EngineError::Unavailable)?;
         group.update_measurements(|measurements| measurements.commit_time = *self.gate.supervision.commit_time.lock());
@@ -176,14 +176,7 @@ struct SiteHost(Arc<Supervisor>);
 #[async_trait]
 impl Host for SiteHost {
     async fn save(&self, stored: &StoredGroup) -> Result<(), String> {
-        let saved = self.0.ctx.write(|txn| {
-            let before: StoredGroup = txn.get_json(&keys::failover_voter())?.unwrap_or_default();
-            if before.revision + 1 != stored.revision {
-                return Err(EngineError::Unavailable("another node has voted for this cluster".to_owned()));
-            }
-            txn.put_json(keys::failover_voter(), stored);
-            Ok(())
-        });
+        let saved = self.0.ctx.write(|txn| write_voter(txn, stored, self.0.ctx.is_upgraded()?));
         saved.await.map_err(|error| error.to_string())
     }
 

@@ -9,8 +9,8 @@ use super::SyncGate;
 use super::in_sync::InSyncTracker;
 use crate::base::keys;
 use crate::set::protocol::LastRecord;
+use crate::set::record::read_voter;
 use coffer_barrier::BarrierError;
-use coffer_failover::StoredGroup;
 use coffer_rules::Rank;
 use coffer_sdk::EngineError;
 
@@ -114,7 +114,7 @@ impl InSyncTracker {
     /// Reports whether this primary has never voted in the secondary's group, which then treats it as lost.
     fn predates_group(&self, theirs: &LastRecord) -> Result<bool, EngineError> {
         let Some(group) = &theirs.group else { return Ok(false) };
-        let voter: StoredGroup = self.site.begin()?.get_json(&keys::failover_voter())?.unwrap_or_default();
+        let voter = read_voter(&mut self.site.begin()?)?;
         Ok(voter.group != *group && self.ctx.store.capabilities().shared_writes)
     }
 

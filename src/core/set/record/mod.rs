@@ -12,6 +12,7 @@ pub mod promotions;
 mod role;
 mod switchover;
 mod timelines;
+mod voter;
 mod watermark;
 
 use std::collections::BTreeMap;
@@ -34,6 +35,7 @@ pub use promotions::{PromotionRecord, all_of_history, divergence_point};
 pub use role::{KnownPrimary, LastCommonWal, LatestPrimary, Promotion, RoleRecord, SavedWrites, SuccessorCluster};
 pub use switchover::PendingSwitchover;
 pub use timelines::Timelines;
+pub use voter::{read_voter, write_voter};
 pub use watermark::HighWatermark;
 
 use crate::mounts::all_paths;
