@@ -13,7 +13,10 @@ use super::testbed::Request;
 use crate::check::failover::PAUSE_MAX;
 use crate::core::Rng;
 
-const LOGIN_INTERVAL: u64 = 20;
+const ROUNDS_PER_LOGIN: u64 = 20;
+/// All applications rest at the end of each cycle, because the oracle takes a set for healed when all its sites have the same records.
+const CYCLE_SECONDS: u64 = 12;
+const REST_SECONDS: u64 = 4;
 
 impl Sites {
     pub async fn enable_proxied_applications(&self) -> Result<(), String> {
@@ -37,13 +40,16 @@ impl Sites {
         let mut rng = Rng::new(self.script.seed).fork(&format!("proxied {home}"));
         let mut token = None;
         for number in 0_u64.. {
-            if token.is_none() || number % LOGIN_INTERVAL == 0 {
+            if token.is_none() || number % ROUNDS_PER_LOGIN == 0 {
                 token = self.log_in_through_proxy(&sites).await.or(token);
             }
             if let Some(token) = &token {
                 self.write_and_read_through_proxy(&sites, token, &format!("register/data/proxied-{home}-{number}")).await;
             }
             sleep(Duration::from_millis(rng.between(200, 2000))).await;
+            while self.now().as_secs() % CYCLE_SECONDS >= CYCLE_SECONDS - REST_SECONDS {
+                sleep(Duration::from_secs(1)).await;
+            }
         }
     }
 

@@ -203,13 +203,17 @@ impl Outlook {
         takes_part.push(successor);
         takes_part.extend(&self.reports[successor].rehearsal.needs);
         let mut needs_records = Vec::from_iter((level > Durability::Async).then_some(successor));
-        if level == Durability::SyncStrict {
-            let kind = self.state.candidates.get(successor);
-            let confirmers = partners.iter().copied().filter(|id| self.state.candidates.get(*id) == kind);
-            let confirmer = confirmers.min_by_key(|id| self.catch_up(id)).ok_or_else(unreached)?;
-            takes_part.push(confirmer);
-            needs_records.push(confirmer);
+        // At `sync`, a successor also waits for a secondary that is no candidate, as long as that one receives records.
+        let can_confirm = |id: &&VoterId| match self.state.candidates.get(*id) {
+            None => level == Durability::Sync && !self.catch_up(id).is_zero(),
+            kind => level > Durability::Async && kind == self.state.candidates.get(successor),
+        };
+        let confirmer = partners.iter().copied().filter(can_confirm).min_by_key(|id| self.catch_up(id));
+        if level == Durability::SyncStrict && confirmer.is_none() {
+            return Err(unreached());
         }
+        takes_part.extend(confirmer);
+        needs_records.extend(confirmer);
 
         let name = |id: &VoterId| self.reports[id].name.clone();
         let commit_time = |id: &VoterId| self.reports[id].measurements.commit_time;
@@ -320,7 +324,18 @@ mod tests {
             |id: &'static str, time| move |outlook: &mut Outlook| report(outlook, "p").measurements.catch_up.extend([(id.into(), time)]);
         check(THREE, SyncStrict, lag("t", millis(7000)), Ok(12_000));
         check(THREE, SyncStrict, lag("t", Duration::MAX), Err("t is behind"));
-        check(THREE, Sync, lag("t", Duration::MAX), Ok(5000));
+        check(THREE, Async, lag("t", Duration::MAX), Ok(5000));
+        check(THREE, Sync, lag("t", Duration::MAX), Err("t is behind"));
+        let drop_out = |outlook: &mut Outlook| {
+            outlook.state.candidates.remove("t");
+            outlook.succession.pop();
+        };
+        check(THREE, Sync, drop_out, Ok(5000));
+        let fall_behind = |outlook: &mut Outlook| {
+            drop_out(outlook);
+            lag("t", Duration::MAX)(outlook);
+        };
+        check(THREE, Sync, fall_behind, Err("t is behind"));
         check(THREE, Sync, lag("s", Duration::MAX), Err("s is behind"));
         check(FIVE, SyncStrict, lag("t", Duration::MAX), Ok(5000));
     }
