@@ -102,14 +102,20 @@ impl<'s> Actor<'s> {
         u64::try_from(self.ctx.recorder.start().elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 
-    /// Sends a request with the actor's token. In a protected set, a read is linearizable at any site.
+    /// Like [`Self::ask_current`], with the actor's token.
     ///
     /// # Errors
     /// If there is no response within the deadline.
     pub fn ask(&mut self, request: Request) -> Result<Reply, Failure> {
-        let is_read = matches!(&*request.method, "GET" | "LIST");
-        let request = if self.ctx.is_protected && is_read { linearizable(request) } else { request }.with_token(&self.token());
-        self.ask_bare(&request)
+        self.ask_current(request.with_token(&self.token()))
+    }
+
+    /// Sends a request. In a protected set, it sees all acknowledged writes at any site.
+    ///
+    /// # Errors
+    /// If there is no response within the deadline.
+    pub fn ask_current(&mut self, request: Request) -> Result<Reply, Failure> {
+        self.ask_bare(&if self.ctx.is_protected { linearizable(request) } else { request })
     }
 
     /// Sends a request as it is.
@@ -176,6 +182,18 @@ impl<'s> Actor<'s> {
 /// Makes a secondary confirm a read with its primary.
 pub fn linearizable(request: Request) -> Request {
     request.with_header("X-Coffer-Consistency", "primary")
+}
+
+/// Returns the token or the wrapping token that a response has issued.
+///
+/// # Errors
+/// If there is none, or if it was meant to be portable and works at one site only.
+pub fn issued_token(reply: &Reply) -> Result<String, String> {
+    if reply.body["warnings"].to_string().contains("local to this site") {
+        return Err("the token is local to its site".to_owned());
+    }
+    let token = reply.body["wrap_info"]["token"].as_str().or(reply.body["auth"]["client_token"].as_str());
+    token.map(str::to_owned).ok_or_else(|| "no token".to_owned())
 }
 
 /// Adds the index headers and the request id of a response.

@@ -24,10 +24,6 @@ impl Workload for Append {
         "append"
     }
 
-    fn supports(&self, _: bool) -> bool {
-        true
-    }
-
     fn set_up(&self, ctx: &WorkloadContext) -> Result<(), String> {
         kv::mount(ctx.world.first(), MOUNT, 1)
     }

@@ -27,6 +27,11 @@ impl Workload for Crossing {
         "crossing"
     }
 
+    /// Portable tokens cross on purpose.
+    fn supports(&self, is_protected: bool) -> bool {
+        !is_protected
+    }
+
     fn requires_durability(&self) -> bool {
         false
     }

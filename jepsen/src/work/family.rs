@@ -9,7 +9,7 @@ use crate::client::http::Request;
 use crate::client::outcome::{Outcome, usual_refusal};
 use crate::core::{History, Kind, Value};
 
-use super::actor::Actor;
+use super::actor::{Actor, issued_token};
 use super::context::WorkloadContext;
 use super::{Workload, decided};
 
@@ -112,7 +112,7 @@ impl Families {
         let secret = parent.as_ref().map_or_else(|| actor.token(), |parent| parent.secret.clone());
         let request = Request::new("POST", "auth/token/create").with_token(&secret).with_body(body);
         let parent = parent.filter(|_| !is_orphan).map_or(Value::Nil, |parent| parent.name.into());
-        self.make(actor, &request, parent, is_batch);
+        self.make(actor, request, parent, is_batch);
     }
 
     /// Logs in, or enables an auth mount if there are few.
@@ -123,7 +123,7 @@ impl Families {
         };
         let Some(mount) = mount else { return self.mount(actor) };
         let request = Request::new("POST", format!("auth/{mount}/login/{USER}")).with_body(json!({ "password": PASSWORD }));
-        self.make(actor, &request, Value::from(mount), false);
+        self.make(actor, request, Value::from(mount), false);
     }
 
     fn mount(&self, actor: &mut Actor<'_>) {
@@ -139,17 +139,16 @@ impl Families {
     }
 
     /// Creates a token and stores it.
-    fn make(&self, actor: &mut Actor<'_>, request: &Request, parent: Value, is_batch: bool) {
+    fn make(&self, actor: &mut Actor<'_>, request: Request, parent: Value, is_batch: bool) {
         let name = format!("f{}-{}", actor.slot, actor.steps);
         let kind = Value::keyword(if is_batch { "batch" } else { "service" });
         let value = Value::map([("token", Value::from(name.as_str())), ("parent", parent), ("type", kind)]);
         let begun = actor.begin("create", value.clone());
-        let outcome = Outcome::of(actor.ask_bare(request), true, usual_refusal);
+        let outcome = Outcome::of(actor.ask_current(request), true, usual_refusal);
         let mut made = None;
         actor.end(&begun, &outcome, |reply| {
-            let auth = &reply.body["auth"];
-            let secret = auth["client_token"].as_str().ok_or("no token")?.to_owned();
-            let accessor = auth["accessor"].as_str().unwrap_or_default().to_owned();
+            let secret = issued_token(reply)?;
+            let accessor = reply.body["auth"]["accessor"].as_str().unwrap_or_default().to_owned();
             made = Some(Token { name, secret, accessor, is_batch, tries: TRIES });
             Ok(value)
         });
@@ -168,7 +167,7 @@ impl Families {
         };
         let way = if path == "revoke-orphan" { "alone" } else { "all" };
         let request = Request::new("POST", format!("auth/token/{path}")).with_token(&by).with_body(body);
-        revoke(actor, &token.name, way, &request);
+        revoke(actor, &token.name, way, request);
     }
 
     /// Revokes all logins of a mount, with or without disabling it.
@@ -177,20 +176,20 @@ impl Families {
         let root = actor.token();
         if actor.rng.below(2) == 0 {
             let request = Request::new("POST", format!("sys/leases/revoke-prefix/auth/{mount}/login")).with_body(json!({}));
-            revoke(actor, &mount, "under", &request.with_token(&root));
+            revoke(actor, &mount, "under", request.with_token(&root));
             return;
         }
         let request = Request::new("DELETE", format!("sys/auth/{mount}")).with_token(&root);
-        if revoke(actor, &mount, "all", &request) != Kind::Fail {
+        if revoke(actor, &mount, "all", request) != Kind::Fail {
             lock(&self.mounts).retain(|other| *other != mount);
         }
     }
 }
 
-fn revoke(actor: &mut Actor<'_>, name: &str, way: &str, request: &Request) -> Kind {
+fn revoke(actor: &mut Actor<'_>, name: &str, way: &str, request: Request) -> Kind {
     let value = Value::map([("token", Value::from(name)), ("way", Value::keyword(way))]);
     let begun = actor.begin("revoke", value.clone());
-    let outcome = Outcome::of(actor.ask_bare(request), true, usual_refusal);
+    let outcome = Outcome::of(actor.ask_current(request), true, usual_refusal);
     actor.end(&begun, &outcome, |_| Ok(value))
 }
 
@@ -198,7 +197,7 @@ fn use_once(actor: &mut Actor<'_>, token: &Token) -> Kind {
     let begun = actor.begin("use", token.name.as_str());
     let request = Request::new("GET", "auth/token/lookup-self").with_token(&token.secret);
     // All policies allow this request, so a rejection concerns the token.
-    let outcome = match Outcome::of(actor.ask_bare(&request), false, usual_refusal) {
+    let outcome = match Outcome::of(actor.ask_current(request), false, usual_refusal) {
         Outcome::Fail(_, Some(reply)) if reply.status == 403 => Outcome::Fail(check::REVOKED.to_owned(), Some(reply)),
         outcome => outcome,
     };

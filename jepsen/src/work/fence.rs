@@ -32,6 +32,11 @@ impl Workload for Fence {
         "fence"
     }
 
+    /// A proxy would hide which site has acknowledged a write.
+    fn supports(&self, is_protected: bool) -> bool {
+        !is_protected
+    }
+
     fn requires_durability(&self) -> bool {
         false
     }

@@ -14,7 +14,7 @@ use crate::client::http::Request;
 use crate::client::outcome::{Outcome, usual_refusal};
 use crate::core::{History, Kind, Value};
 
-use super::actor::Actor;
+use super::actor::{Actor, issued_token};
 use super::{Workload, decided};
 
 /// Lifetimes in seconds.
@@ -110,14 +110,12 @@ impl Leases {
         let seen = actor.now();
         let body = json!({"ttl": format!("{ttl}s"), "policies": ["default"]});
         let outcome = Outcome::of(actor.ask(Request::new("POST", "auth/token/create").with_body(body)), true, usual_refusal);
-        let mut secret = None;
-        if let Outcome::Ok(reply) = &outcome {
-            secret = reply.body["auth"]["client_token"].as_str().map(str::to_owned);
-        }
+        let secret = outcome.reply().and_then(|reply| issued_token(reply).ok());
         if secret.is_some() {
             actor.note("backend-create", named([("credential", name.as_str())]));
         }
-        actor.end(&begun, &outcome, |_| {
+        actor.end(&begun, &outcome, |reply| {
+            issued_token(reply)?;
             Ok(named([("lease", Value::from(name.as_str())), ("credential", name.as_str().into()), ("ttl", (ttl * 1000).into())]))
         });
         if let Some(secret) = secret {
@@ -130,7 +128,7 @@ impl Leases {
     /// the response. That may be a long time, because requests wait while nodes are down.
     fn look(&self, actor: &mut Actor<'_>, mut token: Token) -> Option<Token> {
         let asked_at = actor.now();
-        match actor.ask_bare(&Request::new("GET", "auth/token/lookup-self").with_token(&token.secret)) {
+        match actor.ask_current(Request::new("GET", "auth/token/lookup-self").with_token(&token.secret)) {
             Ok(reply) if reply.status == 403 => {
                 let fact = actor.fact("backend-revoke", named([("credential", token.name.as_str())]));
                 actor.tell(fact.with("since", token.seen));
@@ -148,7 +146,7 @@ impl Leases {
     fn renew(&self, actor: &mut Actor<'_>, mut token: Token) {
         let begun = actor.begin("renew", named([("lease", token.name.as_str())]));
         let request = Request::new("POST", "auth/token/renew-self").with_token(&token.secret).with_body(json!({"increment": "8s"}));
-        let outcome = Outcome::of(actor.ask_bare(&request), true, usual_refusal);
+        let outcome = Outcome::of(actor.ask_current(request), true, usual_refusal);
         let mut ttl = 0;
         let kind = actor.end(&begun, &outcome, |reply| {
             ttl = reply.body["auth"]["lease_duration"].as_i64().ok_or_else(|| format!("no duration in {}", reply.body))?;

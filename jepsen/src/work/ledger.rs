@@ -35,6 +35,10 @@ impl Workload for Ledger {
         "ledger"
     }
 
+    fn supports(&self, is_protected: bool) -> bool {
+        !is_protected
+    }
+
     fn requires_durability(&self) -> bool {
         false
     }

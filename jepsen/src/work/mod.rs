@@ -51,8 +51,8 @@ pub trait Workload: Send + Sync {
     }
 
     /// Reports whether the workload runs in a set with or without `--protect`. With it, any site may be the primary.
-    fn supports(&self, is_protected: bool) -> bool {
-        !is_protected
+    fn supports(&self, _is_protected: bool) -> bool {
+        true
     }
 
     /// Reports whether the checker requires every acknowledged write. Faults that [discard

@@ -99,7 +99,7 @@ impl Policies {
             (kv::read(MOUNT, name).with_token(&token), 403)
         };
         let begun = actor.begin("probe", Value::pair(name, Value::Nil));
-        let outcome = match actor.ask_bare(&request) {
+        let outcome = match actor.ask_current(request) {
             // A rejection is a successful observation.
             Ok(reply) if reply.status == refusal => Outcome::Ok(reply),
             answer => Outcome::of(answer, false, usual_refusal),

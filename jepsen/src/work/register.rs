@@ -25,10 +25,6 @@ impl Workload for Register {
         "register"
     }
 
-    fn supports(&self, _: bool) -> bool {
-        true
-    }
-
     fn set_up(&self, ctx: &WorkloadContext) -> Result<(), String> {
         // Versions must not be trimmed.
         kv::mount(ctx.world.first(), MOUNT, 0)

@@ -29,6 +29,11 @@ impl Workload for Seal {
         "seal"
     }
 
+    /// Only the primary can rekey.
+    fn supports(&self, is_protected: bool) -> bool {
+        !is_protected
+    }
+
     /// Keys change rarely.
     fn enough(&self) -> usize {
         3

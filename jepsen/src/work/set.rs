@@ -28,10 +28,6 @@ impl Workload for Set {
         "set"
     }
 
-    fn supports(&self, _: bool) -> bool {
-        true
-    }
-
     fn set_up(&self, ctx: &WorkloadContext) -> Result<(), String> {
         kv::mount(ctx.world.first(), MOUNT, 1)
     }

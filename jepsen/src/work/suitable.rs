@@ -71,7 +71,7 @@ mod tests {
             ("register", "P1+S1+S1", "lose-primary", false, "`lose-primary` needs --topo"),
             ("register", "P3+S3", "kill", true, "two secondaries"),
             ("register", "P1+S1+S1", "role", true, "`role` needs fixed roles"),
-            ("prefix", "P1+S1+S1", "kill", true, "Its workloads: register, set, append, applications"),
+            ("fence", "P1+S1+S1", "kill", true, "Its workloads: register, set, append, uses"),
         ] {
             let demand = Demand { kinds: vec![fault.to_owned()], topology: topology.parse().unwrap(), seconds: 1, hands: 1 };
             let plan = Plan::new(&demand, &Rng::new(1)).unwrap();

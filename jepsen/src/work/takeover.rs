@@ -48,6 +48,10 @@ impl Workload for Takeover {
         "takeover"
     }
 
+    fn supports(&self, is_protected: bool) -> bool {
+        !is_protected
+    }
+
     fn requires_durability(&self) -> bool {
         false
     }

@@ -9,7 +9,7 @@ use crate::client::http::Request;
 use crate::client::outcome::Outcome;
 use crate::core::{History, Value};
 
-use super::actor::Actor;
+use super::actor::{Actor, issued_token};
 use super::{Workload, decided};
 
 /// Limits of tokens. The last one is high enough for faults to happen during its use.
@@ -83,9 +83,9 @@ impl Uses {
         let limit = actor.rng.pick(LIMITS).copied().unwrap_or(1);
         let body = json!({"num_uses": limit, "ttl": "240h", "no_parent": true, "policies": ["default"]});
         let Ok(reply) = actor.ask(Request::new("POST", "auth/token/create").with_body(body)) else { return };
-        let Some(secret) = reply.body["auth"]["client_token"].as_str() else { return };
+        let Ok(secret) = issued_token(&reply) else { return };
         let name = format!("t{}-{}", actor.slot, actor.steps);
-        let token = Token { name, secret: secret.to_owned(), limit, calls_left: limit + limit / 2 + MORE };
+        let token = Token { name, secret, limit, calls_left: limit + limit / 2 + MORE };
         self.current.lock().unwrap_or_else(PoisonError::into_inner).push(token);
     }
 }
@@ -95,7 +95,7 @@ fn spend(actor: &mut Actor<'_>, name: &str, secret: &str, limit: i64) {
     // A request that the policy denies also counts as a use.
     let path = if actor.rng.below(4) == 0 { "sys/mounts" } else { "auth/token/lookup-self" };
     let request = Request::new("GET", path).with_token(secret);
-    let outcome = match Outcome::of(actor.ask_bare(&request), true, |reply| reply.status == 403) {
+    let outcome = match Outcome::of(actor.ask_current(request), true, |reply| reply.status == 403) {
         Outcome::Fail(_, Some(reply)) if !reply.body["errors"].to_string().contains("invalid token") => Outcome::Ok(reply),
         Outcome::Fail(_, Some(reply)) => Outcome::Fail(check::EXHAUSTED.to_owned(), Some(reply)),
         outcome => outcome,

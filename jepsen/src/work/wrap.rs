@@ -10,7 +10,7 @@ use crate::client::http::{Failure, Reply, Request};
 use crate::client::outcome::{Outcome, usual_refusal};
 use crate::core::{History, Value};
 
-use super::actor::Actor;
+use super::actor::{Actor, issued_token};
 use super::{Workload, decided};
 
 /// Number of attempts for each token.
@@ -82,7 +82,7 @@ impl Wrap {
         let outcome = Outcome::of(actor.ask(request), true, usual_refusal);
         let mut secret = None;
         actor.end(&begun, &outcome, |reply| {
-            secret = Some(wrapping_token(reply)?);
+            secret = Some(issued_token(reply)?);
             Ok(Value::pair(name.as_str(), payload))
         });
         self.lock().extend(secret.map(|secret| Wrapped { name, secret, payload, tries: TRIES }));
@@ -91,10 +91,10 @@ impl Wrap {
     fn wrap_anew(&self, actor: &mut Actor<'_>, token: &Wrapped) {
         let begun = actor.begin("unwrap", Value::pair(token.name.as_str(), Value::Nil));
         let request = Request::new("POST", "sys/wrapping/rewrap").with_token(&actor.token()).with_body(json!({ "token": token.secret }));
-        let outcome = classify(actor.ask_bare(&request));
+        let outcome = classify(actor.ask_current(request));
         let mut secret = None;
         actor.end(&begun, &outcome, |reply| {
-            secret = Some(wrapping_token(reply)?);
+            secret = Some(issued_token(reply)?);
             Ok(Value::pair(token.name.as_str(), token.payload))
         });
         let Some(secret) = secret else { return };
@@ -109,11 +109,6 @@ fn new_name(actor: &Actor<'_>) -> String {
     format!("w{}-{}", actor.slot, actor.steps)
 }
 
-/// Returns the wrapping token of a response.
-fn wrapping_token(reply: &Reply) -> Result<String, String> {
-    reply.body["wrap_info"]["token"].as_str().map(str::to_owned).ok_or_else(|| "no wrapping token".to_owned())
-}
-
 /// Classifies a response: a used token is rejected as invalid.
 fn classify(answer: Result<Reply, Failure>) -> Outcome {
     match Outcome::of(answer, true, |reply| matches!(reply.status, 400 | 403)) {
@@ -125,7 +120,7 @@ fn classify(answer: Result<Reply, Failure>) -> Outcome {
 fn unwrap(actor: &mut Actor<'_>, token: &Wrapped) {
     let begun = actor.begin("unwrap", Value::pair(token.name.as_str(), Value::Nil));
     let request = Request::new("POST", "sys/wrapping/unwrap").with_token(&token.secret).with_body(json!({}));
-    let outcome = classify(actor.ask_bare(&request));
+    let outcome = classify(actor.ask_current(request));
     actor.end(&begun, &outcome, |reply| {
         let payload = reply.body["data"]["v"].as_i64().ok_or_else(|| format!("no payload in {}", reply.body))?;
         Ok(Value::pair(token.name.as_str(), payload))

@@ -77,6 +77,12 @@ fn a_ready_set_survives_the_loss_of_its_primary_and_porcupine_agrees() {
 }
 
 #[test]
+fn tokens_and_policies_keep_their_promises_across_a_failover() {
+    let sites = ["run", "--topo", "P1+S1+S1", "--protect", "--round-trip", "40", "--proxy", "--rate", "60"];
+    jepsen(&[&sites[..], &["--workload", "uses,wrap,family,policy", "--nemesis", "lose-primary", "--time", "30", "--seed", "1"]].concat());
+}
+
+#[test]
 fn porcupine_rejects_a_stale_read_and_a_refused_write_that_appears() {
     for (fixture, verdict) in
         [("good/versioned-unknown-write-seen", "true"), ("bad/versioned-stale-read", "false"), ("bad/versioned-aborted-read", "false")]
