@@ -10,6 +10,8 @@ use crate::{Durability, GroupState, SecondaryKind, VoterId};
 
 /// Round trips between the survivors, from the end of the failover timeout to the first acknowledged write.
 const ROUND_TRIPS: u32 = 7;
+/// Further round trips in which a DR secondary compares its data with a promoted one, and gets that one's keys.
+const COMPARISON_ROUND_TRIPS: u32 = 32;
 /// Commits of the slowest site that takes part, in that time.
 const COMMITS: u32 = 14;
 
@@ -105,6 +107,8 @@ pub enum Delay {
     Commits(String, Duration),
     #[error("a round trip from {0} takes {1:.1?}")]
     RoundTrips(String, Duration),
+    #[error("the DR secondary {0} would first compare its data with the successor's")]
+    Comparison(String),
     #[error("{0} would run first, and can't take over")]
     Turn(String),
 }
@@ -174,7 +178,12 @@ impl Outlook {
         if level == Durability::SyncStrict && has_promotable && !self.state.candidates.values().all(has_spare) {
             return Err(NotReady::NoSpareSecondary);
         }
-        Ok(())
+        // Any survivor may lead the group, or run first.
+        let mut pairs = self.survivors().flat_map(|from| self.survivors().map(move |to| (from, to)));
+        match pairs.find(|(from, to)| self.reports[*from].measurements.unreached.contains(*to)) {
+            Some((from, to)) => Err(NotReady::Unreached { from: self.reports[from].name.clone(), to: self.reports[to].name.clone() }),
+            None => Ok(()),
+        }
     }
 
     fn survivors(&self) -> impl Iterator<Item = &VoterId> {
@@ -194,12 +203,10 @@ impl Outlook {
     /// Returns the delays if `successor` takes over with the fastest sites that suffice.
     fn takeover(&self, successor: &VoterId, level: Durability) -> Result<Delays, NotReady> {
         self.check_promotion(successor)?;
-        let others = || self.survivors().filter(|id| *id != successor);
-        let mut partners = Vec::from_iter(others().filter(|id| self.broken_link(successor, id).is_none()));
-        let unreached = || others().find_map(|id| self.broken_link(successor, id)).unwrap_or(NotReady::NoSpareSecondary);
+        let mut partners = Vec::from_iter(self.survivors().filter(|id| *id != successor));
 
         partners.sort_by_key(|id| self.reports[*id].measurements.commit_time);
-        let mut takes_part = partners.get(..self.voters / 2).ok_or_else(unreached)?.to_vec();
+        let mut takes_part = partners.get(..self.voters / 2).ok_or(NotReady::NoSpareVoter)?.to_vec();
         takes_part.push(successor);
         takes_part.extend(&self.reports[successor].rehearsal.needs);
         let mut needs_records = Vec::from_iter((level > Durability::Async).then_some(successor));
@@ -210,7 +217,7 @@ impl Outlook {
         };
         let confirmer = partners.iter().copied().filter(can_confirm).min_by_key(|id| self.catch_up(id));
         if level == Durability::SyncStrict && confirmer.is_none() {
-            return Err(unreached());
+            return Err(NotReady::NoSpareSecondary);
         }
         takes_part.extend(confirmer);
         needs_records.extend(confirmer);
@@ -219,17 +226,13 @@ impl Outlook {
         let commit_time = |id: &VoterId| self.reports[id].measurements.commit_time;
         let round_trip = self.reports[successor].measurements.round_trip;
         let mut delays = vec![(round_trip.saturating_mul(ROUND_TRIPS), Delay::RoundTrips(name(successor), round_trip))];
+        let copy = confirmer.filter(|_| self.state.candidates.get(successor) == Some(&SecondaryKind::Dr));
+        delays.extend(copy.map(|id| (round_trip.saturating_mul(COMPARISON_ROUND_TRIPS), Delay::Comparison(name(id)))));
         let slowest = takes_part.into_iter().max_by_key(|id| commit_time(id));
         delays.extend(slowest.map(|id| (commit_time(id).saturating_mul(COMMITS), Delay::Commits(name(id), commit_time(id)))));
         let furthest = needs_records.into_iter().max_by_key(|id| self.catch_up(id));
         delays.extend(furthest.map(|id| (self.catch_up(id), Delay::Lag(name(id)))));
         Ok(delays)
-    }
-
-    fn broken_link(&self, one: &VoterId, other: &VoterId) -> Option<NotReady> {
-        let (from, to) =
-            [(one, other), (other, one)].into_iter().find(|(from, to)| self.reports[*from].measurements.unreached.contains(*to))?;
-        Some(NotReady::Unreached { from: self.reports[from].name.clone(), to: self.reports[to].name.clone() })
     }
 
     fn catch_up(&self, id: &VoterId) -> Duration {
@@ -303,7 +306,7 @@ mod tests {
         for (from, to) in [("s", "t"), ("t", "s")] {
             let block = |outlook: &mut Outlook| report(outlook, from).measurements.unreached.extend([to.to_owned()]);
             check(THREE, Async, block, Err(&format!("{from} can't call {to}")));
-            check(FIVE, SyncStrict, block, Ok(5000));
+            check(FIVE, SyncStrict, block, Err(&format!("{from} can't call {to}")));
         }
         check(THREE, SyncStrict, |outlook| report(outlook, "t").measurements.unreached.extend(["p".to_owned()]), Ok(5000));
     }
@@ -316,6 +319,19 @@ mod tests {
         check(THREE, SyncStrict, slow("p", 1000), Ok(5000));
         check(FIVE, Async, slow("t", 1000), Ok(5000));
         check(THREE, Async, |outlook| report(outlook, "s").measurements.round_trip = millis(300), Ok(7100));
+    }
+
+    #[test]
+    fn a_second_dr_secondary_compares_its_data_before_it_confirms() {
+        let apart = |ms| {
+            move |outlook: &mut Outlook| {
+                outlook.state.candidates.values_mut().for_each(|kind| *kind = Dr);
+                report(outlook, "s").measurements.round_trip = millis(ms);
+            }
+        };
+        check(THREE, SyncStrict, apart(100), Ok(8900));
+        check(THREE, Sync, apart(200), Err("t would first compare its data"));
+        check(THREE, Async, apart(200), Ok(6400));
     }
 
     #[test]
