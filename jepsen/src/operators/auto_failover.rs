@@ -15,6 +15,8 @@ use crate::core::Rng;
 
 /// Time limit from `failover_timeout` to the next acknowledged write, on a simulated clock.
 const PROMOTION_TIMEOUT: Duration = Duration::from_secs(5);
+/// Distant sites that get writes all the time may never have the same records at once. After this time, the clients rest.
+const BUSY_HEALING_TIME: Duration = Duration::from_secs(15);
 const MAX_STALENESS: Duration = Duration::from_secs(10);
 
 impl Sites {
@@ -70,15 +72,19 @@ impl Sites {
     /// # Errors
     /// With the status of all sites.
     pub async fn wait_until_healed(&self) -> Result<usize, String> {
-        let deadline = self.now() + STEP_TIMEOUT;
-        while self.now() < deadline {
+        let began = self.now();
+        while self.now() < began + STEP_TIMEOUT {
+            if self.now() > began + BUSY_HEALING_TIME {
+                self.ledger().rest_until = self.now() + Duration::from_secs(3);
+            }
             if let Some(primary) = self.primary().filter(|primary| self.is_converged(*primary)) {
                 let mut is_ready = true;
                 for site in self.all() {
                     let status = self.status(site, if self.is_in_service(site) { PERFORMANCE } else { DR }).await;
                     let group = &status["auto_failover"];
                     let lacks_spare = !self.can_be_ready() && text(&group["reason"]).contains("two secondaries of each type");
-                    is_ready &= group["ready"] != false || lacks_spare;
+                    let is_too_distant = text(&group["reason"]).contains("would first compare its data");
+                    is_ready &= group["ready"] != false || lacks_spare || is_too_distant;
                     is_ready &= !text(&status["state_reason"]).contains("returned from an outage");
                     is_ready &= site == primary || status["state"] == "stream-wals";
                 }
@@ -89,6 +95,13 @@ impl Sites {
             sleep(Duration::from_millis(130)).await;
         }
         Err(self.statuses().await)
+    }
+
+    /// Waits while [`Self::wait_until_healed`] needs the clients to rest.
+    pub async fn rest(&self) {
+        while self.now() < self.ledger().rest_until {
+            sleep(Duration::from_millis(500)).await;
+        }
     }
 
     /// Ends all faults, so that the next one is the only one. Returns the primary.

@@ -39,6 +39,7 @@ impl Sites {
         let mut rng = Rng::new(self.script.seed).fork("writer");
         loop {
             tokio::time::sleep(Duration::from_millis(rng.between(200, 1500))).await;
+            self.rest().await;
             if let Some(site) = self.pick_for_client(&mut rng) {
                 let sites = self.clone();
                 tokio::spawn(async move { sites.write_to(site, 0).await });

@@ -87,6 +87,8 @@ pub struct Snapshot {
 
 #[derive(Debug, Default)]
 pub struct Ledger {
+    /// Until when the clients that write all the time rest.
+    pub rest_until: Duration,
     pub root_tokens: Vec<String>,
     /// The mounts that an acknowledged accident has damaged, each with the accessor of its script.
     pub accidents: Vec<(String, String)>,

@@ -14,9 +14,6 @@ use crate::check::failover::PAUSE_MAX;
 use crate::core::Rng;
 
 const ROUNDS_PER_LOGIN: u64 = 20;
-/// All applications rest at the end of each cycle, because the oracle takes a set for healed when all its sites have the same records.
-const CYCLE_SECONDS: u64 = 12;
-const REST_SECONDS: u64 = 4;
 
 impl Sites {
     pub async fn enable_proxied_applications(&self) -> Result<(), String> {
@@ -47,9 +44,7 @@ impl Sites {
                 self.write_and_read_through_proxy(&sites, token, &format!("register/data/proxied-{home}-{number}")).await;
             }
             sleep(Duration::from_millis(rng.between(200, 2000))).await;
-            while self.now().as_secs() % CYCLE_SECONDS >= CYCLE_SECONDS - REST_SECONDS {
-                sleep(Duration::from_secs(1)).await;
-            }
+            self.rest().await;
         }
     }
 

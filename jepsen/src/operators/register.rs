@@ -24,6 +24,7 @@ impl Sites {
         let mut rng = Rng::new(self.script.seed).fork("register");
         for process in 0..u64::MAX {
             tokio::time::sleep(Duration::from_millis(rng.between(50, 500))).await;
+            self.rest().await;
             let Some(site) = self.pick_for_client(&mut rng) else { continue };
             let (sites, is_write) = (self.clone(), rng.chance(0.5));
             tokio::spawn(async move {
