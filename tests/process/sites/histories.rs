@@ -220,7 +220,7 @@ fn after_two_promotions_the_fenced_cluster_reports_its_own_writes() {
     for (other, tester) in others.iter_mut().zip(&testers) {
         other.restart(0, &keys);
         wait_for_role(&other.nodes[0], "secondary");
-        replication_put(&other.nodes[0], tester, "secondary/promote", &json!({}));
+        replication_put(&other.nodes[0], tester, "secondary/promote", &json!({ "force": true }));
         wait_for_role(&other.nodes[0], "primary");
         for n in 0..10 {
             put(&other.nodes[0], tester, &format!("{}-{n}", other.nodes[0].name), "own");

@@ -48,12 +48,14 @@ fn two_sites_that_were_promoted_apart_find_each_other() {
     wait_until_equal(&first.nodes[0], &second.nodes[0]);
     first.nodes[0].kill();
     third.nodes[0].kill();
-    replication_put(&second.nodes[0], &at_b, "secondary/promote", &json!({}));
+    let (code, refusal) = second.nodes[0].put(&format!("{API}/secondary/promote"), &at_b, &json!({})).unwrap();
+    assert!(code == 503 && refusal.to_string().contains("may have later writes"), "{refusal}");
+    replication_put(&second.nodes[0], &at_b, "secondary/promote", &json!({ "force": true }));
     wait_for_role(&second.nodes[0], "primary");
     second.nodes[0].kill();
     third.restart(0, &keys);
     wait_until("the third site serves", TIMEOUT, || third.nodes[0].health() == 200);
-    replication_put(&third.nodes[0], &at_c, "secondary/promote", &json!({}));
+    replication_put(&third.nodes[0], &at_c, "secondary/promote", &json!({ "force": true }));
     wait_for_role(&third.nodes[0], "primary");
 
     second.restart(0, &keys);

@@ -92,7 +92,10 @@ impl Peers {
             }
         }
         let complete = complete_members(&mut self.site.begin()?, self.log)?;
-        result.survey.silent = result.silent.iter().map(|(id, _)| id).find(|id| complete.contains(*id)).cloned();
+        // In a set of two sites, the other one is silent in every failover, also if this one was demoted and knows no primary.
+        if complete.len() > 1 {
+            result.survey.silent = result.silent.iter().map(|(id, _)| id).find(|id| complete.contains(*id)).cloned();
+        }
         responses.retain(|(.., state)| state.generation >= self.site.role().generation().0);
 
         let states = || responses.iter().map(|(.., state)| state);
