@@ -108,6 +108,11 @@ pub fn replace_site(context: &Context) -> Result<(), String> {
         heal(world)?;
     }
     let lost = await_primary(world)?;
+    // A site that was cut off during an earlier fault may have issued local leases, whose users only it can delete.
+    until("the site has no local leases", LONG, || {
+        let topology = coffer(world, &["replication", "topology"]).unwrap_or_default();
+        topology.lines().any(|line| line.starts_with(&format!("Lost with {}:", lost.name)) && line.contains("local leases 0,"))
+    })?;
     let rules = power_off(context, &Vec::from_iter(&lost.nodes), Node::kill);
     for node in &lost.nodes {
         erase_contents(&node.data).map_err(|error| format!("{}: erase the disk: {error}", node.name))?;
