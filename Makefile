@@ -1,4 +1,4 @@
-# `make demo` and `make test` need a Rust toolchain and a C/C++ compiler. They install everything else, or name what is missing.
+# `make demo` and `make test` need Rust 1.100 and a C/C++ compiler. They install everything else, or name what is missing.
 
 # Outside the checkout, so that all checkouts share one build of RocksDB.
 export CARGO_TARGET_DIR ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/coffer/target

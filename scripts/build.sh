@@ -18,8 +18,8 @@ fi
 
 # Prints the crates whose compiler or build script runs.
 running_steps() {
-  { pgrep -a -g 0 'rustc|build-script' 2>/dev/null || true; } |
-    sed -n -e 's/.*--crate-name \([^ ]*\).*/\1/p' -e 's|.*/\([^/]*\)-[0-9a-f]*/build-script-.*|\1|p' |
+  { pgrep -a -g 0 'rustc|build_script' 2>/dev/null || true; } |
+    sed -n -e 's/.*--crate-name \([^ ]*\).*/\1/p' -e 's|.*/\([^/]*\)/[0-9a-f]*/out/build_script_[a-z]*$|\1|p' |
     sed -e 's/^coffer-storage$/RocksDB/' -e '/^build_script/d' | sort -u | xargs
 }
 

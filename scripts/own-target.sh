@@ -9,6 +9,6 @@ cd -P "$(dirname "$0")/.."
 [ ! -e src/foundation/chaos/bugs.rs ] || exit 0
 owner=${CARGO_TARGET_DIR:?the Makefile sets it}/checkout
 [ "$(cat "$owner" 2>/dev/null)" != "$PWD" ] || exit 0
-rm -rf "$CARGO_TARGET_DIR"/*/.fingerprint/{coffer,jepsen}-*
+rm -rf "$CARGO_TARGET_DIR"/*/build/{coffer,coffer-*,jepsen}/*/fingerprint
 mkdir -p "$CARGO_TARGET_DIR"
 echo "$PWD" >"$owner"

@@ -30,21 +30,9 @@ mv "$source/Cargo.new" "$source/Cargo.toml"
 # Today's build script finds the compiled RocksDB, if its version is the same.
 cp src/store/storage/build.rs "$(find "$source/src" -path '*/storage/build.rs')"
 
-# Enable today's features of the dependencies, so that their compiled crates are reused. The release keeps its own versions.
-features() { (cd "$1" && cargo tree --quiet --locked --prefix=none --edges=normal,no-proc-macro --format='{p} {f}' | sed 's/ (\*)//' | sort -u); }
-dependencies=$(awk '
-  NR == FNR { names[$1]; versions[$1 $2]; next }
-  ($1 $2 in versions || !($1 in names)) && $3 ~ /^[^(]/ {
-    gsub(",", "\", \"", $3)
-    printf "crate-%d = { package = \"%s\", version = \"=%s\", default-features = false, features = [\"%s\"] }\n", FNR, $1, substr($2, 2), $3
-  }' <(features "$source") <(features .))
-mkdir "$source/src/features"
-touch "$source/src/features/lib.rs"
-printf '[package]\nname = "features"\nedition = "2024"\n[lib]\npath = "lib.rs"\n[dependencies]\n%s\n' "$dependencies" >"$source/src/features/Cargo.toml"
-
 # With a wrapper, Cargo keeps the release's own crates apart from today's, which have the same names and versions.
 build=${CARGO_TARGET_DIR:-${home%/released}/target}
-(cd "$source" && CARGO_INCREMENTAL=0 CARGO_BUILD_BUILD_DIR=$build CARGO_TARGET_DIR=$source/target RUSTC_WORKSPACE_WRAPPER=$(command -v env) cargo build --quiet --bin coffer >&2)
+(cd "$source" && CARGO_INCREMENTAL=0 CARGO_BUILD_BUILD_DIR=$build CARGO_TARGET_DIR=$source/target RUSTC_WORKSPACE_WRAPPER=$(command -v env) cargo build --quiet --locked --bin coffer >&2)
 cp "$source/target/debug/coffer" "$program.new"
 mv "$program.new" "$program"
 echo "$program"

@@ -14,6 +14,9 @@
 //! | `formats` | [`snapshot`], [`vault_backup`], [`config_file`], [`template`] | files and messages |
 //! | `foundation` | [`types`], [`crypto`], [`tls`], [`telemetry`], [`pool`], [`chaos`] | what all others share |
 
+// The future of a connection contains those of all layers, and the compiler checks each of them for `Send`.
+#![recursion_limit = "256"]
+
 pub use coffer_agent as agent;
 pub use coffer_audit as audit;
 pub use coffer_auth as auth;
@@ -41,5 +44,9 @@ pub use coffer_tls as tls;
 pub use coffer_types as types;
 pub use coffer_ui as ui;
 pub use coffer_vault_backup as vault_backup;
+
+// Only the simulator in `tests/sim` uses it, and Cargo has no optional dev-dependencies.
+#[cfg(feature = "sim")]
+use jepsen as _;
 
 pub mod server;

@@ -31,14 +31,14 @@ impl DevTls {
     /// # Errors
     /// If the folder is missing or cannot be written.
     pub fn make(folder: &Path, listen_address: &str, further_names: &[String]) -> anyhow::Result<Self> {
-        let ca_key = KeyPair::generate()?;
+        let ca_key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let mut ca = CertificateParams::default();
         ca.distinguished_name.push(DnType::CommonName, "Coffer dev mode");
         ca.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         ca.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let ca = ca.self_signed(&ca_key)?;
 
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let mut leaf = CertificateParams::new([&names(listen_address), further_names].concat())
             .context("invalid listen address or -dev-tls-san for a certificate")?;
         leaf.distinguished_name.push(DnType::CommonName, "localhost");

@@ -23,16 +23,10 @@ const BYTES_PER_CONNECTION: u64 = 512 * 1024;
 /// Lowest limit for unflushed rows. Smaller memtables result in many small files.
 const UNFLUSHED_BYTES_MIN: usize = 16 * 1024 * 1024;
 
-/// Number of mimalloc's option `purge_delay`, which the bindings don't name: milliseconds until freed memory is returned to the system.
-const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
-
-/// Number of mimalloc's option `generic_collect`: slow allocations of a thread until it releases its empty pages.
-const GENERIC_COLLECT: libmimalloc_sys::mi_option_t = 34;
-
 /// Never returns freed memory to the system, unless `MIMALLOC_PURGE_DELAY` is set. Returning it after the default of one second, and
 /// clearing it again for the next batch, took a tenth of all processor time under load.
 pub fn keep_freed_memory() {
-    set_allocator_option(PURGE_DELAY, -1);
+    set_allocator_option(libmimalloc_sys::mi_option_purge_delay, -1);
 }
 
 #[expect(unsafe_code, reason = "the allocator is set up through a function of C")]
@@ -69,9 +63,9 @@ impl MemoryBudget {
         let Some(limit) = self.limit else { return };
         tracing::info!(limit_mib = limit / MIB, "caches and buffers are reduced to fit the memory limit");
         coffer_core::base::scale_byte_caches(self.scale(1000));
-        set_allocator_option(PURGE_DELAY, 0);
+        set_allocator_option(libmimalloc_sys::mi_option_purge_delay, 0);
         // With the default, repeated bursts of large requests leave about 100 MiB in empty pages.
-        set_allocator_option(GENERIC_COLLECT, 100);
+        set_allocator_option(libmimalloc_sys::mi_option_generic_collect, 100);
     }
 
     /// Returns the options of the state in `folder`.
@@ -142,13 +136,5 @@ mod tests {
         {
             assert_eq!(sizes(configured, container), [8, 1, 16, 17, 512]);
         }
-    }
-
-    #[test]
-    #[expect(unsafe_code, reason = "the allocator is asked through a function of C")]
-    fn the_numbers_belong_to_the_allocators_options() {
-        // SAFETY: reads a number in the allocator's option table.
-        let defaults = [PURGE_DELAY, GENERIC_COLLECT].map(|option| unsafe { libmimalloc_sys::mi_option_get(option) });
-        assert_eq!(defaults, [1000, 10_000], "no other options have these defaults, so the allocator has renumbered its options");
     }
 }

@@ -2,7 +2,6 @@
 //!
 //! A signature is part of the URL and valid for one request on one object, for some minutes. So errors and logs contain no URLs.
 
-use std::borrow::Cow;
 use std::io::Read;
 use std::thread::sleep;
 use std::time::Duration;
@@ -149,7 +148,7 @@ impl Remote {
 
     /// Returns the URL to start a multipart upload. `uploads` has no value, because some storages accept only that form.
     fn url_to_begin(&self, key: &str) -> Result<String, String> {
-        let url = self.signer.object_url(key).map_err(|_| format!("invalid object name {key:?}"))?;
+        let url = self.signer.object_url(key);
         let now = SystemClock.now().rfc3339().parse().map_err(|_| "the clock of this system is wrong")?;
         let (key, secret, token) = (self.credentials.key(), self.credentials.secret(), self.credentials.token());
         let (query, headers) = ([("uploads", "")].into_iter(), self.encryption.iter().map(|(name, value)| (*name, value.as_str())));
@@ -167,7 +166,8 @@ impl Remote {
         }
         let action = self.signer.complete_multipart_upload(Some(&self.credentials), key, id, etags.iter().map(String::as_str));
         let url = action.sign(SIGNATURE_LIFETIME);
-        let response = self.call("POST", url.as_str(), &[], action.body().as_bytes())?;
+        let body = action.body().map_err(|error| error.to_string())?;
+        let response = self.call("POST", url.as_str(), &[], body.as_bytes())?;
         // This call may return status 200 and still contain an error.
         if response.text.contains("<Error>") { Err(error_text(200, &response.text)) } else { Ok(bytes) }
     }
@@ -182,8 +182,11 @@ impl Remote {
             }
             let url = action.sign(SIGNATURE_LIFETIME);
             let response = self.call("GET", url.as_str(), &[], &[])?;
-            let page = ListObjectsV2::parse_response(&escape_blanks(&response.text)).map_err(|error| unreadable(&error))?;
-            objects.extend(page.contents.into_iter().map(|object| SnapshotFile { name: object.key, bytes: object.size }));
+            let page = ListObjectsV2::parse_response(&response.text).map_err(|error| unreadable(&error))?;
+            for object in page.contents {
+                let bytes = object.size.ok_or_else(|| format!("the storage lists {:?} without its size", object.key))?;
+                objects.push(SnapshotFile { name: object.key, bytes });
+            }
             more = page.next_continuation_token.filter(|token| !token.is_empty());
             if more.is_none() {
                 return Ok(objects);
@@ -229,20 +232,6 @@ fn aws_endpoint(region: &str, use_fips: &str) -> Result<String, String> {
 fn url_style(bucket: &Bucket, endpoint: &str) -> UrlStyle {
     let has_dots = bucket.name.contains('.') && endpoint.starts_with("https://");
     if bucket.is_path_style || has_dots { UrlStyle::Path } else { UrlStyle::VirtualHost }
-}
-
-/// Decodes blanks: URL-encoded lists contain `+` for them, which `rusty-s3` doesn't decode.
-fn escape_blanks(listing: &str) -> Cow<'_, str> {
-    if !listing.contains("<EncodingType>url</EncodingType>") {
-        return listing.into();
-    }
-    let mut parts = listing.split("<Key>");
-    let mut escaped = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let (key, rest) = part.split_at(part.find('<').unwrap_or(part.len()));
-        escaped.extend(["<Key>", &key.replace('+', "%20"), rest]);
-    }
-    escaped.into()
 }
 
 const ENCRYPTION: &str = "x-amz-server-side-encryption";
@@ -325,9 +314,9 @@ mod tests {
         let listing = |encoding: &str, key: &str| {
             let text = format!(
                 "<ListBucketResult xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">{encoding}<NextContinuationToken>a+b</NextContinuationToken>\
-                 <Contents><Key>{key}</Key><LastModified>x</LastModified><ETag>e</ETag><Size>1</Size></Contents></ListBucketResult>"
+                 <Contents><Key>{key}</Key><ETag>e</ETag><Size>1</Size></Contents></ListBucketResult>"
             );
-            let page = ListObjectsV2::parse_response(&escape_blanks(&text)).unwrap();
+            let page = ListObjectsV2::parse_response(&text).unwrap();
             (page.contents[0].key.clone(), page.next_continuation_token)
         };
         let token = Some("a+b".to_owned());

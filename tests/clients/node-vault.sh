@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the test suite of the Node.js client node-vault against a new server: node-vault.sh CHECKOUT PROGRAM [MOCHA ARGUMENTS]
-# Needs Node.js with npm: apt-get install nodejs npm
+# Needs Node.js 26 with npm.
 set -euo pipefail
 program=$(realpath "$2")
 cd "$1"

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the test suite of the Rust client vaultrs against a server: vaultrs.sh CHECKOUT PROGRAM [FILTER]
 # The suite starts containers. This script changes a copy of it to start processes on loopback, and excludes tests of AWS, which need LocalStack.
-# Needs Node.js, and PostgreSQL: apt-get install nodejs postgresql
+# Needs Node.js 26, and PostgreSQL: apt-get install postgresql
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 program=$(realpath "$2")

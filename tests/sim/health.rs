@@ -36,7 +36,7 @@ type Observations = Arc<Mutex<Vec<HostObservations>>>;
 /// Checks all nodes until the simulation ends.
 pub async fn watch(world: Arc<Simulation>) {
     let observations: Observations = Arc::new(Mutex::new(vec![HostObservations::default(); world.slots.len()]));
-    for sample in 0_u32.. {
+    for sample in 0..u32::MAX {
         tokio::time::sleep(SAMPLE_INTERVAL).await;
         for slot in &world.slots {
             if is_leading(slot) {

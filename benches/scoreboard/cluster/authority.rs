@@ -14,14 +14,14 @@ pub struct TestCertificate {
 /// # Errors
 /// If key or certificate cannot be created.
 pub fn issue_certificate() -> anyhow::Result<TestCertificate> {
-    let signing = KeyPair::generate()?;
+    let signing = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut root = CertificateParams::default();
     root.distinguished_name.push(DnType::CommonName, "Scoreboard");
     root.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     root.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     let authority = root.self_signed(&signing)?.pem();
 
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut server = CertificateParams::new(vec!["127.0.0.1".to_owned()])?;
     server.distinguished_name.push(DnType::CommonName, "bench");
     server.key_usages = vec![KeyUsagePurpose::DigitalSignature];

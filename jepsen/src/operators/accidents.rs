@@ -15,7 +15,7 @@ const PROMISE: &str = "12: an undo takes back an accident, and keeps the work of
 impl Sites {
     pub async fn cause_and_undo_accidents(self: Arc<Self>) {
         let mut rng = Rng::new(self.script.seed).fork("accidents");
-        for number in 1_u64.. {
+        for number in 1..u64::MAX {
             tokio::time::sleep(Duration::from_secs(rng.between(1, 6))).await;
             let Some(site) = self.pick_for_client(&mut rng) else { continue };
             let accident = rng.pick(&self.ledger().accidents).cloned();

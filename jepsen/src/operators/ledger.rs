@@ -179,7 +179,7 @@ impl Ledger {
 
     /// Returns the time since which two sites have run and reached each other.
     pub fn connected_since(&self, one: usize, other: usize) -> Option<Duration> {
-        let is_cut = self.cut_links.contains(&(one, other));
-        Some(self.reachable_since[one]?.max(self.reachable_since[other]?)).filter(|_| !is_cut)
+        let since = self.reachable_since[one]?.max(self.reachable_since[other]?);
+        (!self.cut_links.contains(&(one, other))).then_some(since)
     }
 }

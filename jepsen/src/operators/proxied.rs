@@ -36,7 +36,7 @@ impl Sites {
         sites.sort_by_key(|site| *site != home);
         let mut rng = Rng::new(self.script.seed).fork(&format!("proxied {home}"));
         let mut token = None;
-        for number in 0_u64.. {
+        for number in 0..u64::MAX {
             if token.is_none() || number % ROUNDS_PER_LOGIN == 0 {
                 token = self.log_in_through_proxy(&sites).await.or(token);
             }

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::browser::{FormData, url};
 use super::parts;
@@ -18,7 +18,7 @@ pub struct Cell {
     /// Text for filtering and sorting.
     pub text: String,
     /// Content to show.
-    pub content: Markup,
+    pub content: Html,
 }
 
 impl Cell {
@@ -38,7 +38,7 @@ pub struct Record {
     /// Cells, as many as there are headings.
     pub cells: Vec<Cell>,
     /// Links and buttons for the record.
-    pub actions: Markup,
+    pub actions: Html,
 }
 
 /// Compares numbers by value, and other texts without regard to case.
@@ -104,7 +104,7 @@ impl Window {
     }
 
     /// Renders the table with the records of [`Self::names`].
-    pub fn show(&self, to: &str, query: &FormData, caption: &str, headings: &[&str], records: Vec<Record>) -> Markup {
+    pub fn show(&self, to: &str, query: &FormData, caption: &str, headings: &[&str], records: Vec<Record>) -> Html {
         let Some(matches) = self.matches else { return show(to, query, caption, headings, records) };
         let titles = headings.iter().map(|text| (*text, html! { (text) })).collect();
         html! {
@@ -116,7 +116,7 @@ impl Window {
 }
 
 /// Renders the table. `to` is the address of the page without its query.
-pub fn show(to: &str, query: &FormData, caption: &str, headings: &[&str], records: Vec<Record>) -> Markup {
+pub fn show(to: &str, query: &FormData, caption: &str, headings: &[&str], records: Vec<Record>) -> Html {
     let total = records.len();
     let (records, matches) = select(records, query);
     let is_down = query.has("down");
@@ -137,7 +137,7 @@ pub fn show(to: &str, query: &FormData, caption: &str, headings: &[&str], record
     }
 }
 
-fn filter(to: &str, query: &FormData, caption: &str) -> Markup {
+fn filter(to: &str, query: &FormData, caption: &str) -> Html {
     html! {
         form.find.filter method="get" action=(to) role="search" aria-label=(caption) {
             @for (name, value) in query.iter().filter(|(name, _)| !["find", "page"].contains(name)) { input type="hidden" name=(name) value=(value); }
@@ -149,12 +149,12 @@ fn filter(to: &str, query: &FormData, caption: &str) -> Markup {
 }
 
 /// Renders the records of one page, and the links to the pages beside it.
-fn rows(to: &str, query: &FormData, caption: &str, mut titles: Vec<(&str, Markup)>, records: Vec<Record>, matches: usize) -> Markup {
-    let has_actions = records.iter().any(|record| !record.actions.0.is_empty());
+fn rows(to: &str, query: &FormData, caption: &str, mut titles: Vec<(&str, Html)>, records: Vec<Record>, matches: usize) -> Html {
+    let has_actions = records.iter().any(|record| !parts::is_empty(&record.actions));
     if has_actions {
         titles.push(("Actions", html! { "Actions" }));
     }
-    let rows: Vec<Vec<Markup>> = records
+    let rows: Vec<Vec<Html>> = records
         .into_iter()
         .map(|record| {
             let actions = has_actions.then(|| html! { span.row-actions { (record.actions) } });

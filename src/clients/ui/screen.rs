@@ -1,6 +1,6 @@
 //! Screens: heading, body and breadcrumbs, and the other possible results of a page request.
 
-use maud::Markup;
+use maud::Html;
 
 use super::browser::Response;
 use super::call::{ApiCall, ApiError};
@@ -37,9 +37,9 @@ pub struct Screen {
     /// Breadcrumbs: labels with links.
     pub way: Vec<(String, String)>,
     /// Buttons beside the heading.
-    pub actions: Markup,
+    pub actions: Html,
     /// Content below the heading.
-    pub body: Markup,
+    pub body: Html,
     /// API calls with the same effect, shown as commands.
     pub calls: Vec<ApiCall>,
     /// Values of `Set-Cookie` headers.
@@ -48,13 +48,13 @@ pub struct Screen {
 
 impl Screen {
     /// Creates a screen without buttons or breadcrumbs.
-    pub fn new(area: NavSection, title: impl Into<String>, body: Markup) -> Self {
+    pub fn new(area: NavSection, title: impl Into<String>, body: Html) -> Self {
         let (actions, title) = (maud::html! {}, title.into());
         Self { status: 200, title, area, way: Vec::new(), actions, body, calls: Vec::new(), cookies: Vec::new() }
     }
     /// Sets the buttons beside the heading.
     #[must_use]
-    pub fn actions(self, actions: Markup) -> Self {
+    pub fn actions(self, actions: Html) -> Self {
         Self { actions, ..self }
     }
     /// Sets the breadcrumbs.
@@ -76,7 +76,7 @@ pub enum ScreenOutcome {
     /// Complete screen.
     Screen(Screen),
     /// Part of a screen, which a script inserts.
-    Part(Markup),
+    Part(Html),
     /// Redirect, with a message to show there, and cookies.
     Redirect { to: String, message: String, cookies: Vec<String> },
     /// Complete response.

@@ -33,8 +33,7 @@ pub struct ByteCache<K, V, const MIB: usize>(Cache<K, (usize, V), StoredWeight>)
 impl<K: Eq + Hash, V, const MIB: usize> Default for ByteCache<K, V, MIB> {
     fn default() -> Self {
         let kib = MIB * 1024 * CAPACITY_PERMILLE.load(Ordering::Relaxed) / 1000;
-        // An entry has about 1 KiB.
-        Self(Cache::with_weighter(kib, kib as u64 * 1024, StoredWeight))
+        Self(Cache::with_weighter(kib as u64 * 1024, StoredWeight))
     }
 }
 

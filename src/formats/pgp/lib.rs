@@ -30,7 +30,7 @@ pub enum PgpError {
     Unusable(String),
     /// All encrypting parts of the key with this fingerprint use unsupported algorithms.
     #[error(
-        "the PGP key {0} encrypts only with an unsupported algorithm, such as ElGamal or a Brainpool curve: add a subkey with \
+        "the PGP key {0} encrypts only with an unsupported algorithm, such as ElGamal or brainpoolP512r1: add a subkey with \
          `gpg --quick-add-key {0} rsa3072 encr`, and export the key again"
     )]
     Algorithm(String),
@@ -107,14 +107,15 @@ impl PgpKey {
     /// # Errors
     /// [`PgpError::Failed`].
     pub fn encrypt(&self, entropy: &dyn Entropy, plain: &[u8]) -> Result<Vec<u8>, PgpError> {
+        let rng = &mut EntropyRng(entropy);
         let message = MessageBuilder::from_bytes("", plain.to_vec());
         // Version 1, because GnuPG can't decrypt version 2.
-        let mut message = message.seipd_v1(EntropyRng(entropy), SymmetricKeyAlgorithm::AES256);
+        let mut message = message.seipd_v1(rng, SymmetricKeyAlgorithm::AES256);
         let added = match &self.subkey {
-            Some(subkey) => message.encrypt_to_key(EntropyRng(entropy), subkey).map(drop),
-            None => message.encrypt_to_key(EntropyRng(entropy), &self.key).map(drop),
+            Some(subkey) => message.encrypt_to_key(rng, subkey).map(drop),
+            None => message.encrypt_to_key(rng, &self.key).map(drop),
         };
-        added.and_then(|()| message.to_vec(EntropyRng(entropy))).map_err(|_| PgpError::Failed(self.fingerprint()))
+        added.and_then(|()| message.to_vec(rng)).map_err(|_| PgpError::Failed(self.fingerprint()))
     }
 }
 

@@ -62,7 +62,7 @@ impl Authority {
     /// # Errors
     /// See [`AuthorityError`].
     pub fn generate_root(now: Timestamp) -> Result<Self, AuthorityError> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let params = authority_params("Coffer root", 1, now, now.plus(ROOT_LIFE))?;
         Self::from_pem(params.self_signed(&key)?.pem(), Secret::new(key.serialize_pem()))
     }
@@ -110,7 +110,7 @@ impl Authority {
         params.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         params.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         Self::from_pem(params.signed_by(&key, &self.issuer()?)?.pem(), Secret::new(key.serialize_pem()))
     }
 
@@ -185,7 +185,7 @@ impl NodeCertificate {
 /// # Errors
 /// See [`AuthorityError`].
 pub fn generate_key() -> Result<Secret<String>, AuthorityError> {
-    Ok(Secret::new(KeyPair::generate()?.serialize_pem()))
+    Ok(Secret::new(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?.serialize_pem()))
 }
 
 /// Returns the public key of a private key, both in PEM.
@@ -254,6 +254,12 @@ mod tests {
         let chain = pem::certificates(chain.as_bytes()).unwrap();
         let now = UnixTime::since_unix_epoch(Duration::from_secs(NOW.secs()));
         verifier.verify_server_cert(&chain[0], &chain[1..], &host.try_into().unwrap(), &[], now).is_ok()
+    }
+
+    #[test]
+    fn keys_use_the_curve_p256() {
+        let key = KeyPair::from_pem(generate_key().unwrap().expose()).unwrap();
+        assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
     }
 
     #[test]

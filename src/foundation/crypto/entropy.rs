@@ -1,7 +1,9 @@
 //! Sources of randomness: the operating system, a secret, or a seed in tests.
 
+use std::convert::Infallible;
+
 use parking_lot::Mutex;
-use vsss_rs::elliptic_curve::rand_core::{CryptoRng, Error, RngCore};
+use rand_core::{TryCryptoRng, TryRng};
 
 use coffer_types::Secret;
 
@@ -60,26 +62,25 @@ impl Entropy for DerivedEntropy {
     }
 }
 
-/// Adapter for libraries that use `rand_core` 0.6.
+/// Adapter for libraries that use `rand_core`.
 pub struct EntropyRng<'a>(pub &'a dyn Entropy);
 
-impl RngCore for EntropyRng<'_> {
-    fn next_u32(&mut self) -> u32 {
-        u32::from_be_bytes(random(self.0))
+impl TryRng for EntropyRng<'_> {
+    type Error = Infallible;
+
+    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
+        Ok(u32::from_be_bytes(random(self.0)))
     }
-    fn next_u64(&mut self) -> u64 {
-        u64::from_be_bytes(random(self.0))
+    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
+        Ok(u64::from_be_bytes(random(self.0)))
     }
-    fn fill_bytes(&mut self, out: &mut [u8]) {
-        self.0.fill(out);
-    }
-    fn try_fill_bytes(&mut self, out: &mut [u8]) -> Result<(), Error> {
+    fn try_fill_bytes(&mut self, out: &mut [u8]) -> Result<(), Infallible> {
         self.0.fill(out);
         Ok(())
     }
 }
 
-impl CryptoRng for EntropyRng<'_> {}
+impl TryCryptoRng for EntropyRng<'_> {}
 
 /// `N` random bytes, as a secret.
 pub fn random_secret(entropy: &dyn Entropy, len: usize) -> Secret<Vec<u8>> {

@@ -2,7 +2,7 @@
 //!
 //! From RustCrypto: RSA signatures use the same types, and `aws-lc-rs` lacks some algorithms.
 
-use hmac::{Hmac, KeyInit, Mac};
+use hmac::{KeyInit, Mac, SimpleHmac};
 /// For [`with_digest`](crate::with_digest).
 #[doc(hidden)]
 pub use {sha1, sha2, sha3};
@@ -84,7 +84,7 @@ impl Hash {
     /// The HMAC of `input`. Keys may have any length.
     pub fn hmac(self, key: &Secret<Vec<u8>>, input: &[u8]) -> Vec<u8> {
         with_digest!(self, D => {
-            let mut mac = Hmac::<D>::new_from_slice(key.expose()).expect("HMAC takes keys of any length");
+            let mut mac = SimpleHmac::<D>::new_from_slice(key.expose()).expect("HMAC takes keys of any length");
             mac.update(input);
             mac.finalize().into_bytes().to_vec()
         })

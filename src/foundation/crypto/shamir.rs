@@ -30,7 +30,7 @@ pub fn split(entropy: &dyn Entropy, secret: &[u8], shares: u8, threshold: u8) ->
         _ if threshold > shares => return Err(ShamirError::Parameters),
         _ => {}
     }
-    let split = Gf256::split_array(threshold.into(), shares.into(), secret, EntropyRng(entropy)).map_err(|_| ShamirError::Parameters)?;
+    let split = Gf256::split_bytes(threshold.into(), shares.into(), secret, EntropyRng(entropy)).map_err(|_| ShamirError::Parameters)?;
     Ok(split
         .into_iter()
         .map(|mut share| {
@@ -57,7 +57,7 @@ pub fn combine(shares: &[Secret<Vec<u8>>]) -> Result<Secret<Vec<u8>>, ShamirErro
         share.rotate_right(1);
         turned.push(share);
     }
-    let combined = Gf256::combine_array(&turned).map(Secret::new).map_err(|_| ShamirError::Shares);
+    let combined = Gf256::combine_bytes(&turned).map(Secret::new).map_err(|_| ShamirError::Shares);
     turned.iter_mut().for_each(zeroize::Zeroize::zeroize);
     combined
 }

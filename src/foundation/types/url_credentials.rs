@@ -12,7 +12,7 @@ pub fn split_credentials(url: &str) -> (String, Option<Secret<String>>) {
     let end = url[start..].find(['/', '?', '#']).map_or(url.len(), |length| start + length);
     let Some(at) = url[start..end].rfind('@').map(|length| start + length) else { return (url.to_owned(), None) };
     let (name, password) = url[start..at].split_once(':').unwrap_or((&url[start..at], ""));
-    let pair: Vec<u8> = percent_decode_str(name).chain([b':']).chain(percent_decode_str(password)).collect();
+    let pair: Vec<u8> = percent_decode_str(name).chain(*b":").chain(percent_decode_str(password)).collect();
     (format!("{}{}", &url[..start], &url[at + 1..]), Some(Secret::new(format!("Basic {}", BASE64_STANDARD.encode(pair)))))
 }
 

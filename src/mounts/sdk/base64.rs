@@ -28,7 +28,7 @@ pub fn decode(text: &str) -> Result<Vec<u8>, BadBase64> {
             return decode(&text.replace(is_line_end, ""));
         }
         Err(BadBase64(match error {
-            base64::DecodeError::InvalidByte(at, _) | base64::DecodeError::InvalidLastSymbol(at, _) => at,
+            base64::DecodeError::InvalidByte(at, _) | base64::DecodeError::InvalidLastSymbol { offset: at, .. } => at,
             // Four characters encode three bytes: the last group is incomplete.
             base64::DecodeError::InvalidLength(_) | base64::DecodeError::InvalidPadding => text.len() / 4 * 4,
         }))

@@ -81,7 +81,7 @@ impl KeyUses {
             return None;
         }
         let mut uses = Self::default();
-        for (counted, stored) in uses.recent.iter_mut().zip(bytes.chunks_exact(12)) {
+        for (counted, stored) in uses.recent.iter_mut().zip(bytes.as_chunks::<12>().0) {
             let (term, values) = stored.split_first_chunk::<4>()?;
             *counted = KeyUse { term: KeyTerm(u32::from_be_bytes(*term)), values: u64::from_be_bytes(values.try_into().ok()?) };
         }

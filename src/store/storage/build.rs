@@ -79,7 +79,8 @@ fn rocksdb() -> Result<PathBuf, Box<dyn Error>> {
     (&source, &features, env::var("TARGET")?, env::var("CXX").ok(), env::var("CXXFLAGS").ok()).hash(&mut fingerprint);
 
     let out = PathBuf::from(env::var("OUT_DIR")?);
-    let target = out.ancestors().nth(4).ok_or("OUT_DIR is not in a target folder")?;
+    // TARGET/PROFILE/build/PACKAGE/HASH/out
+    let target = out.ancestors().nth(5).ok_or("OUT_DIR is not in a target folder")?;
     let folder = target.join(format!("rocksdb-{:016x}", fingerprint.finish()));
     if !folder.exists() {
         let unfinished = out.join("rocksdb");

@@ -91,7 +91,7 @@ fn a_secondary_is_unhealthy_during_the_initial_sync() {
 fn a_node_is_ready_only_while_it_serves_and_always_live() {
     let folder = tempfile::tempdir().unwrap();
     let probes = |node: &Node| {
-        let get = |method: &str, path: &str| node.call(method, path, "", None).map_or((0, Value::Null), |response| response);
+        let get = |method: &str, path: &str| node.call(method, path, "", None).unwrap_or((0, Value::Null));
         let (ready, live) = (get("GET", "sys/ready"), get("GET", "sys/live"));
         assert_eq!((live.0, get("HEAD", "sys/live")), (200, (200, Value::Null)));
         // Readiness may change between the two requests.

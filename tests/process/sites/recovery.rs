@@ -170,9 +170,9 @@ fn nodes_use_the_new_addresses_in_peers_json() {
         let log = log_of_failed_start(folder.path(), "named-0");
         assert!(log.contains("peers.json") && log.contains(words), "{log}");
     }
-    for n in 0..3 {
-        fs::write(file(&format!("named-{n}")), json!([row(0), row(1), row(2)]).to_string()).unwrap();
-        cluster.nodes[n].start();
+    for node in &mut cluster.nodes {
+        fs::write(file(&node.name), json!([row(0), row(1), row(2)]).to_string()).unwrap();
+        node.start();
     }
     for node in &cluster.nodes {
         node.unseal(&cluster.keys);

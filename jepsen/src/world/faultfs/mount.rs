@@ -4,12 +4,12 @@ use std::ffi::OsStr;
 use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use fuser::{
-    BackgroundSession, BsdFileFlags, Config, Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo, LockOwner,
-    MountOption, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs,
-    ReplyWrite, Request, TimeOrNow, WriteFlags,
+    BackgroundSession, Config, Errno, FallocateFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo,
+    LockOwner, Mode, MountOption, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry,
+    ReplyOpen, ReplyStatfs, ReplyWrite, Request, SecurityContext, SetAttr, WriteFlags,
 };
 
 use super::tree::{Kind, Node, Number, TreeError};
@@ -68,13 +68,12 @@ impl Mount {
         lock(&self.0).tree.get(number).map(|node| attr(number, node)).ok_or(Errno::ENOENT)
     }
 
-    fn make(&self, parent: INodeNo, name: &OsStr, what: &str, mode: u32) -> Result<FileAttr, Errno> {
+    fn make(&self, parent: INodeNo, name: &OsStr, what: &str, mode: Mode) -> Result<FileAttr, Errno> {
         let mut state = lock(&self.0);
         if state.faults.fails_now() {
             return Err(Errno::EIO);
         }
-        let mode = u16::try_from(mode & 0o7777).unwrap_or(0o600);
-        let number = state.tree.make(parent.0, &name.to_string_lossy(), what, mode).map_err(errno)?;
+        let number = state.tree.make(parent.0, &name.to_string_lossy(), what, mode.bits()).map_err(errno)?;
         state.tree.get(number).map(|node| attr(number, node)).ok_or(Errno::EIO)
     }
 
@@ -139,44 +138,61 @@ impl Filesystem for Mount {
         }
     }
 
-    fn setattr(
-        &self,
-        _req: &Request,
-        ino: INodeNo,
-        mode: Option<u32>,
-        _uid: Option<u32>,
-        _gid: Option<u32>,
-        size: Option<u64>,
-        _atime: Option<TimeOrNow>,
-        _mtime: Option<TimeOrNow>,
-        _ctime: Option<SystemTime>,
-        _fh: Option<FileHandle>,
-        _crtime: Option<SystemTime>,
-        _chgtime: Option<SystemTime>,
-        _bkuptime: Option<SystemTime>,
-        _flags: Option<BsdFileFlags>,
-        reply: ReplyAttr,
-    ) {
-        if let Some(mode) = mode.and_then(|mode| u16::try_from(mode & 0o7777).ok()) {
-            lock(&self.0).tree.set_mode(ino.0, mode);
+    fn setattr(&self, _req: &Request, ino: INodeNo, changes: SetAttr, _fh: Option<FileHandle>, _kill_suid_gid: bool, reply: ReplyAttr) {
+        if let Some(mode) = changes.mode {
+            lock(&self.0).tree.set_mode(ino.0, mode.bits());
         }
-        let resized = size.map_or(Ok(()), |size| self.resize(ino.0, size));
+        let resized = changes.size.map_or(Ok(()), |size| self.resize(ino.0, size));
         match resized.and_then(|()| self.shown(ino.0)) {
             Ok(attr) => reply.attr(&NOT_CACHED, &attr),
             Err(error) => reply.error(error),
         }
     }
 
-    fn mknod(&self, _req: &Request, parent: INodeNo, name: &OsStr, mode: u32, _umask: u32, _rdev: u32, reply: ReplyEntry) {
-        let what = if mode & 0o170_000 == 0o140_000 { "socket" } else { "file" };
+    fn mknod(
+        &self,
+        _req: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        kind: FileType,
+        mode: Mode,
+        _umask: Mode,
+        _rdev: u32,
+        _owner: Owner,
+        _labels: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
+        let what = if kind == FileType::Socket { "socket" } else { "file" };
         entry(reply, self.make(parent, name, what, mode));
     }
 
-    fn mkdir(&self, _req: &Request, parent: INodeNo, name: &OsStr, mode: u32, _umask: u32, reply: ReplyEntry) {
+    fn mkdir(
+        &self,
+        _req: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        mode: Mode,
+        _umask: Mode,
+        _owner: Owner,
+        _labels: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
         entry(reply, self.make(parent, name, "folder", mode));
     }
 
-    fn create(&self, _req: &Request, parent: INodeNo, name: &OsStr, mode: u32, _umask: u32, _flags: i32, reply: ReplyCreate) {
+    fn create(
+        &self,
+        _req: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        mode: Mode,
+        _umask: Mode,
+        _flags: OpenFlags,
+        _kill_suid_gid: bool,
+        _owner: Owner,
+        _labels: &[SecurityContext<'_>],
+        reply: ReplyCreate,
+    ) {
         match self.make(parent, name, "file", mode) {
             Ok(attr) => reply.created(&NOT_CACHED, &attr, Generation(0), FileHandle(0), FopenFlags::empty()),
             Err(error) => reply.error(error),
@@ -191,7 +207,17 @@ impl Filesystem for Mount {
         empty(reply, self.change(|state| state.tree.remove(parent.0, &name.to_string_lossy())));
     }
 
-    fn rename(&self, _req: &Request, parent: INodeNo, name: &OsStr, to: INodeNo, new: &OsStr, flags: RenameFlags, reply: ReplyEmpty) {
+    fn rename(
+        &self,
+        _req: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        to: INodeNo,
+        new: &OsStr,
+        flags: RenameFlags,
+        _owner: Option<Owner>,
+        reply: ReplyEmpty,
+    ) {
         if !flags.is_empty() {
             return reply.error(Errno::EINVAL);
         }
@@ -204,7 +230,7 @@ impl Filesystem for Mount {
         entry(reply, linked.and_then(|()| self.shown(ino.0)));
     }
 
-    fn open(&self, _req: &Request, _ino: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, _req: &Request, _ino: INodeNo, _flags: OpenFlags, _kill_suid_gid: bool, reply: ReplyOpen) {
         reply.opened(FileHandle(0), FopenFlags::empty());
     }
 
@@ -279,14 +305,14 @@ impl Filesystem for Mount {
         empty(reply, self.sync(ino.0));
     }
 
-    fn fallocate(&self, _req: &Request, ino: INodeNo, _fh: FileHandle, offset: u64, length: u64, mode: i32, reply: ReplyEmpty) {
+    fn fallocate(&self, _req: &Request, ino: INodeNo, _fh: FileHandle, offset: u64, length: u64, mode: FallocateFlags, reply: ReplyEmpty) {
         // Only the reservation of space is supported, no holes.
         match mode {
-            0 => {
+            _ if mode.is_empty() => {
                 let size = self.shown(ino.0).map_or(0, |attr| attr.size);
                 empty(reply, self.resize(ino.0, size.max(offset + length)));
             }
-            1 => reply.ok(),
+            FallocateFlags::FALLOC_FL_KEEP_SIZE => reply.ok(),
             _ => reply.error(Errno::EOPNOTSUPP),
         }
     }

@@ -1,7 +1,7 @@
 //! Page layout: navigation bar, `Status` menu, heading and footer around a screen.
 
 use coffer_health::{Report, Severity};
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 use percent_encoding::percent_decode_str;
 
 use super::{MESSAGE_COOKIE, THEME, namespace_menu};
@@ -77,7 +77,7 @@ const HELD: &str =
     "This site is held after a move or a restore: it revokes no leases and rotates no credentials. coffer status shows how to end that.";
 
 /// Renders the complete page.
-pub fn render_page(ctx: &PageContext<'_>, screen: Screen, around: &FrameData) -> Markup {
+pub fn render_page(ctx: &PageContext<'_>, screen: Screen, around: &FrameData) -> Html {
     let theme = ctx.request.cookie(THEME).filter(|theme| ["light", "dark"].contains(theme));
     let message = ctx.request.cookie(MESSAGE_COOKIE).map(|message| percent_decode_str(message).decode_utf8_lossy().into_owned());
     let cluster = ctx.cluster();
@@ -125,13 +125,13 @@ pub fn render_page(ctx: &PageContext<'_>, screen: Screen, around: &FrameData) ->
 }
 
 /// Renders the regions that all pages refresh.
-pub async fn render_status(ctx: &PageContext<'_>) -> Markup {
+pub async fn render_status(ctx: &PageContext<'_>) -> Html {
     let around = load(ctx).await;
     html! { (status_menu(ctx, &around)) (alarm(ctx, &around)) }
 }
 
 /// Renders the first critical finding, except on the screens that begin with it anyway.
-fn alarm(ctx: &PageContext<'_>, around: &FrameData) -> Markup {
+fn alarm(ctx: &PageContext<'_>, around: &FrameData) -> Html {
     let has_headline = [health::ADDRESS, sites::ADDRESS].iter().any(|address| address.strip_prefix("/ui/") == Some(&ctx.path));
     let finding = around.health.iter().flat_map(Report::problems).find(|finding| finding.severity == Severity::Critical);
     html! {
@@ -155,7 +155,7 @@ fn light(around: &FrameData) -> (StatusStyle, &'static str) {
     (health::style_of(severity), health::word_of(severity))
 }
 
-fn bar(ctx: &PageContext<'_>, screen: &Screen, around: &FrameData) -> Markup {
+fn bar(ctx: &PageContext<'_>, screen: &Screen, around: &FrameData) -> Html {
     let rights = &around.rights;
     let is_replicated = !around.replication.is_alone() || around.dr.is_primary();
     let has_sites = is_replicated && rights.may("read", health::REPORT);
@@ -200,7 +200,7 @@ fn bar(ctx: &PageContext<'_>, screen: &Screen, around: &FrameData) -> Markup {
 }
 
 /// Renders the `Status` menu, whose items the guide refers to.
-fn status_menu(ctx: &PageContext<'_>, around: &FrameData) -> Markup {
+fn status_menu(ctx: &PageContext<'_>, around: &FrameData) -> Html {
     let (replication, rights) = (&around.replication, &around.rights);
     let (style, word) = light(around);
     html! {
@@ -226,7 +226,7 @@ fn status_menu(ctx: &PageContext<'_>, around: &FrameData) -> Markup {
 }
 
 /// Renders the theme switch. Without scripts it loads the page again, which would lose the response to a form.
-fn themes(ctx: &PageContext<'_>, current: Option<&str>) -> Markup {
+fn themes(ctx: &PageContext<'_>, current: Option<&str>) -> Html {
     let needs_script = ctx.is_sent();
     html! {
         form.themes method="post" action="/ui/theme" {

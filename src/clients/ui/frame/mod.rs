@@ -3,7 +3,7 @@
 mod layout;
 mod namespace_menu;
 
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 use serde_json::Value;
 
 use self::layout::{LIGHT, load_frame_data, render_page, render_status};
@@ -116,7 +116,7 @@ pub async fn handle(ui: &Ui, node: &dyn Node, request: &Request) -> UiResponse {
     UiResponse::Page(secured(response))
 }
 
-fn html_page(status: u16, page: Markup, namespace: &str) -> Response {
+fn html_page(status: u16, page: Html, namespace: &str) -> Response {
     Response::new(status, "text/html; charset=utf-8", namespace::in_page(page.into_string(), namespace))
 }
 

@@ -1,6 +1,6 @@
 //! Menu with the namespaces that the user may choose from.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::browser::url;
 use crate::namespace::{PARAMETER, name};
@@ -16,7 +16,7 @@ fn along<'p>(token_namespace: &str, path: &'p str) -> Vec<&'p str> {
 }
 
 /// Renders the menu, unless there is only one namespace. `children` are below the one of the page. Links lead to `to`.
-pub fn draw(ctx: &PageContext<'_>, children: &[String], to: &str) -> Markup {
+pub fn draw(ctx: &PageContext<'_>, children: &[String], to: &str) -> Html {
     let own = ctx.session.as_ref().map(|session| session.namespace.as_str()).unwrap_or_default();
     let link = |path: &str, text: &str| html! { a href=(url(to, &[(PARAMETER, name(path))])) aria-current=[(path == ctx.namespace).then_some("true")] { (text) } };
     html! {

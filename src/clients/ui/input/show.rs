@@ -1,16 +1,16 @@
 //! HTML of form fields.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Input, InputKind};
 use crate::browser::FormData;
 
 /// Renders a field with its label and help text. `sent` contains the submitted values if the form is shown again.
-pub fn show(input: &Input, sent: Option<&FormData>) -> Markup {
+pub fn show(input: &Input, sent: Option<&FormData>) -> Html {
     field(input, sent, false)
 }
 
-fn field(input: &Input, sent: Option<&FormData>, is_marked: bool) -> Markup {
+fn field(input: &Input, sent: Option<&FormData>, is_marked: bool) -> Html {
     let name = input.name.as_ref();
     let id = format!("field-{}", name.replace(['.', ' ', '~'], "-"));
     let help = format!("{id}-help");
@@ -62,7 +62,7 @@ fn field(input: &Input, sent: Option<&FormData>, is_marked: bool) -> Markup {
 }
 
 /// Renders all fields. Rarely used ones are collapsed.
-pub fn show_all(inputs: &[Input], sent: Option<&FormData>) -> Markup {
+pub fn show_all(inputs: &[Input], sent: Option<&FormData>) -> Html {
     let (rare, usual): (Vec<_>, Vec<_>) = inputs.iter().partition(|input| input.is_rare);
     html! {
         // Mark required fields only if others are optional.

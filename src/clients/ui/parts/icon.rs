@@ -1,6 +1,6 @@
 //! Icons, drawn as lines in the colour of the text. They accompany a label and never replace it.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Icon to draw.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub enum Icon {
 }
 
 /// Renders an icon as SVG.
-pub fn icon(of: Icon) -> Markup {
+pub fn icon(of: Icon) -> Html {
     let path = match of {
         Icon::Box => "M3 7l7-4 7 4v7l-7 4-7-4zM3 7l7 4 7-4M10 11v7",
         Icon::Copy => "M7 7h9v10H7zM4 13V3h9",

@@ -6,7 +6,7 @@ mod icon;
 mod pem;
 mod value;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 pub use icon::{Icon, icon};
 pub use pem::download;
@@ -40,33 +40,33 @@ impl StatusStyle {
 }
 
 /// Renders a status label. Its marks differ in shape too, for people who cannot distinguish the colours.
-pub fn badge(tone: StatusStyle, text: &str) -> Markup {
+pub fn badge(tone: StatusStyle, text: &str) -> Html {
     html! { span.badge.(tone.class()) { span.mark aria-hidden="true" {} (text) } }
 }
 
 /// Renders a highlighted message.
-pub fn notice(tone: StatusStyle, content: Markup) -> Markup {
+pub fn notice(tone: StatusStyle, content: Html) -> Html {
     html! { div.notice.(tone.class()) role=(if tone == StatusStyle::Bad { "alert" } else { "status" }) { (content) } }
 }
 
 /// Renders a note that the user's policies don't allow `action`, such as `list namespaces`.
-pub fn denied(action: &str) -> Markup {
+pub fn denied(action: &str) -> Html {
     notice(StatusStyle::Plain, html! { "You don't have permission to " (action) "." })
 }
 
 /// Renders names with their values.
-pub fn facts(rows: &[(&str, Markup)]) -> Markup {
+pub fn facts(rows: &[(&str, Html)]) -> Html {
     html! { dl.facts { @for (name, content) in rows { div { dt { (name) } dd { (content) } } } } }
 }
 
 /// Renders a table. `caption` describes it for screen readers.
-pub fn table(caption: &str, headings: &[&str], rows: &[Vec<Markup>]) -> Markup {
+pub fn table(caption: &str, headings: &[&str], rows: &[Vec<Html>]) -> Html {
     let headings: Vec<_> = headings.iter().map(|text| (*text, html! { (text) })).collect();
     table_with(caption, &headings, rows)
 }
 
 /// Renders a table whose headings have a text and content, such as a link.
-pub fn table_with(caption: &str, headings: &[(&str, Markup)], rows: &[Vec<Markup>]) -> Markup {
+pub fn table_with(caption: &str, headings: &[(&str, Html)], rows: &[Vec<Html>]) -> Html {
     html! {
         div.scroll tabindex="0" role="region" aria-label=(caption) {
             table {
@@ -83,28 +83,28 @@ pub fn table_with(caption: &str, headings: &[(&str, Markup)], rows: &[Vec<Markup
 }
 
 /// Renders a link as a button.
-pub fn button(to: &str, text: &str) -> Markup {
+pub fn button(to: &str, text: &str) -> Html {
     html! { a.button href=(to) { (text) } }
 }
 
 /// Renders the link to the next page of the listing at `to`, if `names` fill their page.
-pub fn next_page<'n>(to: &str, names: impl ExactSizeIterator<Item = &'n String>, limit: usize) -> Markup {
+pub fn next_page<'n>(to: &str, names: impl ExactSizeIterator<Item = &'n String>, limit: usize) -> Html {
     let is_full = names.len() >= limit;
     html! { @if let Some(last) = names.max().filter(|_| is_full) { div.below { (button(&crate::browser::url(to, &[("after", last)]), "Next page")) } } }
 }
 
 /// Renders a link as the primary button of a screen.
-pub fn main_button(to: &str, text: &str) -> Markup {
+pub fn main_button(to: &str, text: &str) -> Html {
     html! { a.button.main href=(to) { (text) } }
 }
 
 /// Renders the button that leaves a response which may contain secrets.
-pub fn done(to: &str) -> Markup {
+pub fn done(to: &str) -> Html {
     html! { a.button.main href=(to) data-leaves { "Done" } }
 }
 
 /// Renders the next step after values that are shown only once. It is enabled by a tick, or by a download.
-pub fn stored(to: &str, text: &str) -> Markup {
+pub fn stored(to: &str, text: &str) -> Html {
     html! {
         form.stored method="get" action=(to) {
             label.check { input type="checkbox" required data-saved; " I have stored them" }
@@ -114,24 +114,24 @@ pub fn stored(to: &str, text: &str) -> Markup {
 }
 
 /// Renders a link as a button for an action that cannot be undone.
-pub fn danger_button(to: &str, text: &str) -> Markup {
+pub fn danger_button(to: &str, text: &str) -> Html {
     html! { a.button.danger href=(to) { (text) } }
 }
 
 /// Renders the placeholder of an empty list, with an action that adds the first item.
-pub fn empty(title: &str, text: &str, action: Option<Markup>) -> Markup {
+pub fn empty(title: &str, text: &str, action: Option<Html>) -> Html {
     html! {
         div.empty { (icon(Icon::Box)) h2 { (title) } p { (text) } @if let Some(action) = action { div { (action) } } }
     }
 }
 
 /// Renders a section of a screen, with a heading.
-pub fn card(title: &str, content: Markup) -> Markup {
+pub fn card(title: &str, content: Html) -> Html {
     html! { section.card { h2 { (title) } (content) } }
 }
 
 /// Renders a part of the screen at `address` that the page's script refreshes, together with the heading and the status.
-pub fn live(address: &str, seconds: u32, content: Markup) -> Markup {
+pub fn live(address: &str, seconds: u32, content: Html) -> Html {
     html! { div data-region="body" data-live=(refresh_address(address)) data-every=(seconds) { (content) } }
 }
 
@@ -141,12 +141,12 @@ pub fn refresh_address(address: &str) -> String {
 }
 
 /// Renders a button that copies the text beside it. Hidden without scripts.
-pub fn copy_button(label: &str) -> Markup {
+pub fn copy_button(label: &str) -> Html {
     html! { button.copy type="button" data-copy hidden aria-label=(label) title=(label) { (icon(Icon::Copy)) } }
 }
 
 /// Renders links to related screens.
-pub fn tabs(label: &str, items: &[(&str, String, bool)]) -> Markup {
+pub fn tabs(label: &str, items: &[(&str, String, bool)]) -> Html {
     html! {
         nav.tabs aria-label=(label) {
             @for (text, to, is_current) in items { a href=(to) aria-current=[is_current.then_some("page")] { (text) } }
@@ -155,7 +155,7 @@ pub fn tabs(label: &str, items: &[(&str, String, bool)]) -> Markup {
 }
 
 /// Renders the commands that are equivalent to a screen's API calls.
-pub fn commands(calls: &[ApiCall]) -> Markup {
+pub fn commands(calls: &[ApiCall]) -> Html {
     html! {
         @if !calls.is_empty() {
             details.commands {
@@ -196,8 +196,13 @@ pub fn duration(seconds: u64) -> String {
 }
 
 /// Formats a timestamp of the API, to the second.
-pub fn moment(text: &str) -> Markup {
+pub fn moment(text: &str) -> Html {
     let short = text.split('.').next().unwrap_or_default().trim_end_matches('Z');
     let shown = short.replace('T', " ");
     html! { @if text.is_empty() || text.starts_with("0001") { span.faint { "never" } } @else { time datetime=(text) { (shown) " UTC" } } }
+}
+
+/// Reports whether `html` shows nothing.
+pub fn is_empty(html: &Html) -> bool {
+    html.clone().into_string().is_empty()
 }

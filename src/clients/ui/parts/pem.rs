@@ -1,6 +1,6 @@
 //! Values in PEM: certificates with their decoded fields, and downloads.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{copy_button, moment};
 use crate::browser::{FormData, Response};
@@ -13,7 +13,7 @@ const CERTIFICATES_MAX: usize = 10;
 const FILE_NAME_MAX: usize = 100;
 
 /// Renders the certificates in `text`. Returns `None` if it contains anything else.
-pub fn certificates(name: &str, text: &str) -> Option<Markup> {
+pub fn certificates(name: &str, text: &str) -> Option<Html> {
     let blocks = pem::blocks(text.as_bytes()).ok().filter(|blocks| blocks.iter().all(|block| block.label == "CERTIFICATE"))?;
     let summaries: Vec<_> =
         blocks.iter().take(CERTIFICATES_MAX).map(|block| CertificateSummary::parse(&block.der)).collect::<Option<_>>()?;
@@ -38,7 +38,7 @@ pub fn certificates(name: &str, text: &str) -> Option<Markup> {
 
 /// Renders a button that saves `text` as a file. It is a form, because browsers store the address of a link in their history. The new
 /// window keeps this page, whose values may be shown only once.
-pub fn download_button(label: &str, file: &str, text: &str) -> Markup {
+pub fn download_button(label: &str, file: &str, text: &str) -> Html {
     html! {
         form method="post" action="/ui/download" target="_blank" data-download {
             input type="hidden" name="file" value=(file);

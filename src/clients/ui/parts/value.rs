@@ -1,6 +1,6 @@
 //! Values of API responses. Secrets are masked and can be copied without being shown.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use qrcode::{Color, QrCode};
 use serde_json::Value;
 
@@ -57,7 +57,7 @@ pub fn has_secret(content: &Value) -> bool {
 }
 
 /// Renders a masked text, which can be revealed, and copied without that. Works without scripts.
-pub fn masked(name: &str, text: &str) -> Markup {
+pub fn masked(name: &str, text: &str) -> Html {
     html! {
         span.masked data-value {
             details {
@@ -71,12 +71,12 @@ pub fn masked(name: &str, text: &str) -> Markup {
 }
 
 /// Renders the value of the field `name`.
-pub fn value(name: &str, content: &Value) -> Markup {
+pub fn value(name: &str, content: &Value) -> Html {
     inside("", name, content)
 }
 
 /// Renders the value of the field `name` for use elsewhere, such as a ciphertext: short texts get a copy button too.
-pub fn copyable(name: &str, content: &Value) -> Markup {
+pub fn copyable(name: &str, content: &Value) -> Html {
     let is_plain =
         |text: &&str| !text.is_empty() && !text.contains('\n') && !text.starts_with(OTP_URL) && Timestamp::parse_rfc3339(text).is_none();
     match content.as_str().filter(is_plain) {
@@ -87,7 +87,7 @@ pub fn copyable(name: &str, content: &Value) -> Markup {
     }
 }
 
-fn inside(above: &str, name: &str, content: &Value) -> Markup {
+fn inside(above: &str, name: &str, content: &Value) -> Html {
     match content {
         Value::Null => html! { span.faint { "–" } },
         Value::Bool(flag) => html! { (if *flag { "yes" } else { "no" }) },
@@ -122,7 +122,7 @@ fn inside(above: &str, name: &str, content: &Value) -> Markup {
 }
 
 /// Renders `text` as a QR code, black on white in any theme. Returns `None` if the text is too long.
-fn qr(text: &str) -> Option<Markup> {
+fn qr(text: &str) -> Option<Html> {
     let code = QrCode::new(text).ok()?;
     let (width, colors) = (code.width(), code.to_colors());
     let dark = colors.iter().enumerate().filter(|(_, color)| **color == Color::Dark);

@@ -1,6 +1,6 @@
 //! Auth methods. The screens for their users and roles are generated from the field schema.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{engine, mounts, secrets};
 use crate::call::ApiCall;
@@ -8,7 +8,7 @@ use crate::page_context::{NavSection, PageContext, Screen, ScreenError, ScreenOu
 use crate::parts;
 
 /// Renders the tabs of this section.
-pub fn tabs(current: &str) -> Markup {
+pub fn tabs(current: &str) -> Html {
     let items = [
         ("Auth methods", "/ui/access/"),
         ("Entities", "/ui/entities/"),

@@ -1,6 +1,6 @@
 //! Audit devices, which record all requests and responses.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use crate::browser::in_query;
@@ -21,7 +21,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
     let health = ctx.call_api(&ApiCall::read("sys/replication/performance/status")).await.unwrap_or_default();
     let failing = health["data"]["failing_audit_devices"].clone();
     let rights = ctx.rights(&["sys/audit/new"]).await;
-    let rows: Vec<Vec<Markup>> = devices
+    let rows: Vec<Vec<Html>> = devices
         .iter()
         .map(|(path, device)| {
             let name = path.trim_end_matches('/');

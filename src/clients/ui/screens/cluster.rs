@@ -1,6 +1,6 @@
 //! Cluster screen: nodes, seal, encryption key and important metrics.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use crate::browser::in_query;
@@ -63,19 +63,19 @@ pub async fn show(ctx: &PageContext<'_>, rest: &str) -> Result<ScreenOutcome, Sc
     Ok(screen.actions(actions).call(ApiCall::read(NODES)).call(ApiCall::read(STATE)).into())
 }
 
-fn value_of(name: &str, value: &Value) -> Markup {
+fn value_of(name: &str, value: &Value) -> Html {
     match value.as_str() {
         Some(text) if name.ends_with("_time") => parts::moment(text),
         _ => parts::value(name, value),
     }
 }
 
-async fn nodes(ctx: &PageContext<'_>, rights: &PathCapabilities) -> Markup {
+async fn nodes(ctx: &PageContext<'_>, rights: &PathCapabilities) -> Html {
     let known = ctx.data(NODES).await.unwrap_or_default();
     let state = if rights.may("read", STATE) { ctx.data(STATE).await.unwrap_or_default() } else { Default::default() };
     let known = known.get("nodes").and_then(Value::as_array).cloned().unwrap_or_default();
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let rows: Vec<Vec<Markup>> = known
+    let rows: Vec<Vec<Html>> = known
         .iter()
         .map(|node| {
             let (name, address) = (text(&node["hostname"]), text(&node["api_address"]));
@@ -111,7 +111,7 @@ fn gauge(metrics: &Value, name: &str) -> Option<f64> {
 }
 
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "sizes and times are rounded")]
-async fn numbers(ctx: &PageContext<'_>) -> Markup {
+async fn numbers(ctx: &PageContext<'_>) -> Html {
     let metrics = ctx.call_api(&ApiCall::read(METRICS)).await.unwrap_or_default();
     let gigabytes = |bytes: f64| format!("{:.1} GB", bytes / 1e9);
     let now = ctx.node.now().secs();

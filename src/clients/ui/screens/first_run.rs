@@ -10,7 +10,7 @@ use crate::input::{self, Input, InputKind};
 use crate::page_context::{NavSection, PageContext, Screen, ScreenError, ScreenOutcome};
 use crate::parts::{self, StatusStyle};
 
-fn tabs(is_joining: bool) -> maud::Markup {
+fn tabs(is_joining: bool) -> maud::Html {
     parts::tabs(
         "First run",
         &[("Create a new cluster", "/ui/init".to_owned(), !is_joining), ("Join an existing cluster", "/ui/join".to_owned(), is_joining)],
@@ -58,7 +58,7 @@ pub async fn init(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         .into())
 }
 
-fn wrong(errors: &[String]) -> maud::Markup {
+fn wrong(errors: &[String]) -> maud::Html {
     html! { @if !errors.is_empty() { (parts::notice(StatusStyle::Bad, html! { ul { @for error in errors { li { (error) } } } })) } }
 }
 

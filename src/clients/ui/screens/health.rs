@@ -2,7 +2,7 @@
 
 use coffer_health::{Finding, Node, NodeState, Report, Set, Severity, Site};
 use coffer_types::Timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::replication::sites;
 use crate::call::{ApiCall, ApiError};
@@ -64,17 +64,17 @@ pub fn word_of(severity: Severity) -> &'static str {
 }
 
 /// Renders a text whose commands are in backticks.
-fn with_commands(text: &str) -> Markup {
+fn with_commands(text: &str) -> Html {
     html! { @for (at, part) in text.split('`').enumerate() { @if at % 2 == 1 { code { (part) } } @else { (part) } } }
 }
 
 /// Renders what has happened, and what to do.
-pub fn explain(finding: &Finding) -> Markup {
+pub fn explain(finding: &Finding) -> Html {
     html! { p { strong { (finding.message) } } p { (with_commands(&finding.advice)) } }
 }
 
 /// Renders the finding that explains most, or else what the set survives.
-pub fn headline(report: &Report) -> Markup {
+pub fn headline(report: &Report) -> Html {
     let content = match report.problems().next() {
         Some(finding) => html! { (explain(finding)) p { (report.survives) } },
         None => html! { p { strong { "All nodes work." } " " (report.survives) } },
@@ -86,7 +86,7 @@ pub fn headline(report: &Report) -> Markup {
 ///
 /// # Errors
 /// If the session has expired.
-pub async fn unknown(ctx: &PageContext<'_>, error: ApiError) -> Result<Markup, ScreenError> {
+pub async fn unknown(ctx: &PageContext<'_>, error: ApiError) -> Result<Html, ScreenError> {
     if error.status == 403 && ctx.is_over().await {
         return Err(error.into());
     }
@@ -98,7 +98,7 @@ pub async fn unknown(ctx: &PageContext<'_>, error: ApiError) -> Result<Markup, S
 }
 
 /// Renders findings with their advice; nothing if there are none.
-pub fn findings<'r>(title: &str, findings: impl Iterator<Item = &'r Finding>) -> Markup {
+pub fn findings<'r>(title: &str, findings: impl Iterator<Item = &'r Finding>) -> Html {
     let mut findings = findings.peekable();
     if findings.peek().is_none() {
         return html! {};
@@ -144,12 +144,12 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
     Ok(screen.call(ApiCall::read(REPORT)).into())
 }
 
-fn nodes(set: &Set) -> Markup {
+fn nodes(set: &Set) -> Html {
     let rows: Vec<_> = set.nodes().map(|(site, node)| node_row(site, node)).collect();
     parts::table("Nodes", &["Node", "Site", "State", "Release", "Free on disk", "A certificate expires"], &rows)
 }
 
-fn node_row(site: &Site, node: &Node) -> Vec<Markup> {
+fn node_row(site: &Site, node: &Node) -> Vec<Html> {
     let (style, state) = node_state(node);
     let facts = node.process.as_ref().map_or_else(Default::default, |process| {
         let expiry = process.machine.certificates.iter().map(|certificate| certificate.expires_ms).min();

@@ -1,6 +1,6 @@
 //! Jobs, with their progress and errors.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use super::access;
@@ -41,7 +41,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
     Ok(Screen::new(NavSection::Access, "Access", body).call(call).into())
 }
 
-fn row(job: &Value, rights: &PathCapabilities) -> Vec<Markup> {
+fn row(job: &Value, rights: &PathCapabilities) -> Vec<Html> {
     let text = |field: &str| job[field].as_str().unwrap_or_default();
     let [done, total] = ["done", "total"].map(|field| job[field].as_u64().unwrap_or(0));
     let state = text("state");

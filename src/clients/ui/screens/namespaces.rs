@@ -1,6 +1,6 @@
 //! Namespaces below the one of the page.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use super::access;
@@ -53,7 +53,7 @@ fn record(name: &str, about: &Value, rights: &PathCapabilities) -> Record {
     let link = html! { a.name href=(to) { (icon(Icon::Folder)) (name) } @if is_locked { " " (parts::badge(StatusStyle::Bad, "locked")) } @if about["deletion_protection"] == true { " " (parts::badge(StatusStyle::Plain, "protected")) } };
     let metadata = about["custom_metadata"].as_object().into_iter().flatten();
     let metadata: Vec<String> = metadata.map(|(name, value)| format!("{name}={}", value.as_str().unwrap_or_default())).collect();
-    let action = |id: &str, text: &str| -> Markup {
+    let action = |id: &str, text: &str| -> Html {
         let to = url(&format!("/ui/do/{id}-namespace"), &[("path", name)]);
         html! { a.danger[id == "delete"] href=(to) aria-label=(format!("{text} {name}")) { (text) } }
     };

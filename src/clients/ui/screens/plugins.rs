@@ -1,6 +1,6 @@
 //! External plugins: the catalog, the nodes that lack a binary, and the state of each mount.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use crate::browser::url;
@@ -55,7 +55,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
     Ok(register.filter(|_| !entries.is_empty()).into_iter().fold(screen, Screen::actions).into())
 }
 
-fn binary_state(nodes: &Value) -> Markup {
+fn binary_state(nodes: &Value) -> Html {
     let problems: Vec<_> = nodes.as_object().into_iter().flatten().filter(|(_, state)| *state != "ok").collect();
     html! {
         @if problems.is_empty() { (parts::badge(StatusStyle::Good, "on all nodes")) }
@@ -63,7 +63,7 @@ fn binary_state(nodes: &Value) -> Markup {
     }
 }
 
-fn mount_row((path, mount): (&String, &Value)) -> Vec<Markup> {
+fn mount_row((path, mount): (&String, &Value)) -> Vec<Html> {
     let text = |field: &str| mount[field].as_str().unwrap_or_default();
     let style = match text("state") {
         "running" => StatusStyle::Good,

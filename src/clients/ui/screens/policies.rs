@@ -58,7 +58,7 @@ async fn save(ctx: &PageContext<'_>, name: &str) -> Result<ScreenOutcome, String
     }
 }
 
-fn editor(text: &str) -> maud::Markup {
+fn editor(text: &str) -> maud::Html {
     html! {
         div.field {
             label for="policy" { "Rules" }
@@ -142,6 +142,6 @@ async fn one(ctx: &PageContext<'_>, name: &str) -> Result<ScreenOutcome, ScreenE
 }
 
 /// Renders a link to a policy.
-pub fn link(name: &str) -> maud::Markup {
+pub fn link(name: &str) -> maud::Html {
     html! { a href=(at(&format!("policies/{name}"))) { (name) } }
 }

@@ -29,7 +29,7 @@ pub async fn show(ctx: &PageContext<'_>, rest: &str) -> Result<ScreenOutcome, Sc
 }
 
 /// Renders secrets engines or auth methods as rows.
-pub async fn rows(ctx: &PageContext<'_>, mounts: &[Mount], caption: &str) -> maud::Markup {
+pub async fn rows(ctx: &PageContext<'_>, mounts: &[Mount], caption: &str) -> maud::Html {
     let table = if mounts.first().is_some_and(|mount| mount.is_auth) { "auth" } else { "mounts" };
     let paths: Vec<String> = mounts.iter().map(|mount| format!("sys/{table}/{}", mount.name())).collect();
     let tunes: Vec<String> = paths.iter().map(|path| format!("{path}/tune")).collect();

@@ -1,7 +1,7 @@
 //! Tokens: the user's own, and others, which are identified by their accessors.
 
 use futures::future::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Map, Value, json};
 
 use super::{access, permissions, policies};
@@ -14,7 +14,7 @@ use crate::record_table::{Cell, Record, Window};
 use crate::session::Session;
 use coffer_types::Timestamp;
 
-async fn facts(ctx: &PageContext<'_>, data: &Map<String, Value>) -> Markup {
+async fn facts(ctx: &PageContext<'_>, data: &Map<String, Value>) -> Html {
     let now = ctx.node.now();
     let names = texts(data.get("policies").unwrap_or(&Value::Null));
     let paths: Vec<String> = names.iter().map(|name| format!("sys/policies/acl/{name}")).collect();

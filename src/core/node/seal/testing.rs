@@ -70,7 +70,7 @@ impl JoinClient for Net {
         if path.ends_with("answer") {
             // The leader sends its state, and fails before the group has the new member.
             self.send_state(&target.leader_api_addr, &name);
-            let is_lost = self.loses.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok();
+            let is_lost = self.loses.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok();
             if !is_lost {
                 self.seat(&name, body["non_voter"] != true);
             }

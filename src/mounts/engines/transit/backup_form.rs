@@ -269,7 +269,7 @@ fn version(ring: &TransitKey, entry: &Entry, entropy: &dyn Entropy) -> Option<Ve
         key_type => {
             let key = bytes(&entry.key)?;
             let is_fine = key.expose().len() == key_type.key_bytes(ring.key_size);
-            (Some(key).filter(|_| is_fine)?, Vec::new())
+            (is_fine.then_some(key)?, Vec::new())
         }
     };
     let hmac_key = Some(bytes(&entry.hmac_key)?).filter(|key| !key.expose().is_empty());

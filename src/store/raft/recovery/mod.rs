@@ -254,8 +254,8 @@ mod tests {
             }
             node.raft().unrecovered_writes()
         };
-        for at in 1..3 {
-            let counted = tokio::time::timeout(std::time::Duration::from_secs(20), has_counted(&group.nodes[at])).await;
+        for (at, node) in group.nodes.iter().enumerate().skip(1) {
+            let counted = tokio::time::timeout(std::time::Duration::from_secs(20), has_counted(node)).await;
             assert_eq!(counted, Ok(Some(7)), "node {at}");
         }
         assert_eq!(group.nodes[0].raft().unrecovered_writes(), None);

@@ -52,7 +52,7 @@ impl ReadOffloader {
             if began.elapsed() > SLOW_READ {
                 self.remaining.store(OFFLOADED_READS, Ordering::Relaxed);
             } else {
-                let _ = self.remaining.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |remaining| remaining.checked_sub(1));
+                let _ = self.remaining.try_update(Ordering::Relaxed, Ordering::Relaxed, |remaining| remaining.checked_sub(1));
             }
             result
         };

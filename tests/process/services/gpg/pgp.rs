@@ -149,9 +149,9 @@ fn init_refuses_keys_that_would_not_encrypt() {
         (format!("-pgp-keys={}", old.display()), "-pgp-keys is not applicable to the seal of this server"),
         (format!("-root-token-pgp-key={}", carriage_returns.display()), "contains no key"),
         ("-recovery-pgp-keys=".to_owned(), "-recovery-pgp-keys names no file"),
-        (format!("-recovery-pgp-keys={}", gpg.create("curve", "brainpoolP256r1", &[]).display()), "unsupported curve brainpoolP256r1"),
+        (format!("-recovery-pgp-keys={}", gpg.create("curve", "brainpoolP512r1", &[]).display()), "unsupported curve brainpoolP512r1"),
         (old_key.clone(), "Code: 400"),
-        (old_key.clone(), "such as ElGamal or a Brainpool curve: add a subkey"),
+        (old_key.clone(), "such as ElGamal or brainpoolP512r1: add a subkey"),
     ] {
         let (code, output) = node.coffer(&[&init[..], &[&flag]].concat(), &[]);
         assert!(code != 0 && output.contains(part), "{flag}: {output}");
@@ -159,8 +159,8 @@ fn init_refuses_keys_that_would_not_encrypt() {
     }
 
     // The supported subkey is used, although an unsupported one is newer.
-    gpg.add_subkey("old", "rsa2048");
     gpg.add_subkey("old", "brainpoolP256r1");
+    gpg.add_subkey("old", "brainpoolP512r1");
     let created = run(&node, "", &[&init[..], &[&old_key]].concat());
     assert!(hex::decode(gpg.decrypt(&created["recovery_keys_b64"][0])).is_ok());
 }

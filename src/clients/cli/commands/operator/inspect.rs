@@ -85,7 +85,7 @@ fn inspect(run: &mut Invocation) -> Outcome {
         Ok::<(), SnapshotError>(())
     });
     let meta = summary.map_err(|error| failed(&error))?.meta;
-    let counts = Some(counts).filter(|_| !run.parsed.has("details") || run.is("details"));
+    let counts = (!run.parsed.has("details") || run.is("details")).then_some(counts);
     if run.is_structured() {
         run.print_structured(&structured(&meta, size, counts.as_ref()));
     } else {

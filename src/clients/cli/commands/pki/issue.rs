@@ -166,7 +166,7 @@ mod tests {
         params.distinguished_name = rcgen::DistinguishedName::new();
         params.distinguished_name.push(rcgen::DnType::CommonName, "Web CA");
         params.distinguished_name.push(rcgen::DnType::OrganizationName, "Example");
-        let cert = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+        let cert = params.self_signed(&rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()).unwrap();
         let options = options_of(&X509Certificate::from_der(cert.der()).unwrap().1);
         for (name, value) in [
             ("common_name", "Web CA"),

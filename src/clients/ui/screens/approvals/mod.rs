@@ -2,7 +2,7 @@
 
 mod requester;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 
 use super::access;
@@ -35,7 +35,7 @@ fn text(value: &Value) -> &str {
 }
 
 /// A login generates the name of its entity, so approvers recognize only the aliases.
-fn requester_names(request: &Value) -> Markup {
+fn requester_names(request: &Value) -> Html {
     html! {
         @for alias in request["request_aliases"].as_array().into_iter().flatten() {
             @let accessor = text(&alias["mount_accessor"]);
@@ -47,7 +47,7 @@ fn requester_names(request: &Value) -> Markup {
     }
 }
 
-fn state(request: &Value) -> Markup {
+fn state(request: &Value) -> Html {
     match (request["denial"].is_object(), request["approved"] == true, request["may_approve"] == true) {
         (true, ..) => parts::badge(StatusStyle::Bad, "denied"),
         (_, true, _) => parts::badge(StatusStyle::Good, "approved"),
@@ -102,7 +102,7 @@ async fn request(ctx: &PageContext<'_>, accessor: &str) -> Result<ScreenOutcome,
     Ok(ScreenOutcome::Redirect { to: address(accessor), message: message.to_owned(), cookies: Vec::new() })
 }
 
-fn details(request: &Value) -> Markup {
+fn details(request: &Value) -> Html {
     let items = |field: &str| request[field].as_array().cloned().unwrap_or_default();
     let factors = html! { @for factor in items("factors") {
         div { (texts(&factor["groups"]).join(" or ")) ": " (factor["missing"]) " of " (factor["approvals"]) " missing" }
@@ -125,7 +125,7 @@ fn details(request: &Value) -> Markup {
     html! { section.card { (parts::facts(&facts)) } }
 }
 
-fn actions(request: &Value, has_token: bool) -> Markup {
+fn actions(request: &Value, has_token: bool) -> Html {
     let is_requester = request["is_requester"] == true;
     html! { section.card.form {
         form method="post" { div.actions {

@@ -4,7 +4,7 @@
 mod plugin;
 mod table;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Map;
 
 use self::table::{Captures, EndpointAction, EndpointIndex, example, matched, names};
@@ -62,7 +62,7 @@ impl EnginePath<'_> {
     }
 
     /// Renders the data at the path.
-    async fn stored(&self, ctx: &PageContext<'_>) -> Result<Markup, ApiError> {
+    async fn stored(&self, ctx: &PageContext<'_>) -> Result<Html, ApiError> {
         let data = match ctx.data(&self.api(self.path)).await {
             // A policy can allow writing but not reading.
             Err(error) if error.status == 403 => return Ok(html! {}),
@@ -105,7 +105,7 @@ impl EnginePath<'_> {
         let named = if self.path.is_empty() { self.named_in_policies(ctx).await } else { Vec::new() };
         let body = html! {
             (stored)
-            @if stored.0.is_empty() && folders.is_empty() && actions.is_empty() && named.is_empty() { (parts::denied("list or change anything here")) }
+            @if parts::is_empty(&stored) && folders.is_empty() && actions.is_empty() && named.is_empty() { (parts::denied("list or change anything here")) }
             @if !named.is_empty() {
                 (parts::card("Paths in your policies", html! { ul.names { @for path in &named { li { a href=(self.mount.at(path)) { (icon(Icon::Key)) (path) } } } } }))
             }
@@ -144,7 +144,7 @@ impl EnginePath<'_> {
         way
     }
 
-    fn folder(&self, pattern: &str, at: &str, names: &[String], makes: &[EndpointAction]) -> Markup {
+    fn folder(&self, pattern: &str, at: &str, names: &[String], makes: &[EndpointAction]) -> Html {
         let item = self.table.0.iter().filter(|(route, _)| route.pattern == pattern).find_map(|(route, _)| self.table.items(route));
         let new = makes.iter().find(|action| Some(action.pattern) == item);
         html! {
@@ -171,7 +171,7 @@ impl EnginePath<'_> {
         url(&format!("/ui/{}/{}/", if self.mount.is_auth { "access" } else { "secrets" }, self.mount.name()), &query)
     }
 
-    fn list_of(&self, actions: &[EndpointAction]) -> Markup {
+    fn list_of(&self, actions: &[EndpointAction]) -> Html {
         // Read endpoints have a page. Those outside of the object, such as `backup/:name`, are requests that the object may not support.
         let page = |action: &EndpointAction| {
             let path =

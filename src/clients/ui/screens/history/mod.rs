@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use coffer_types::Timestamp;
 use coffer_types::limits::PAGE_NAMES_MAX;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 
 use crate::browser::{FormData, url};
@@ -65,7 +65,7 @@ impl Selection {
         url(ADDRESS, &self.0.iter().map(|(name, value)| (*name, value.as_str())).collect::<Vec<_>>())
     }
 
-    fn hidden_fields(&self) -> Markup {
+    fn hidden_fields(&self) -> Html {
         html! { @for (name, value) in &self.0 { input type="hidden" name=(name) value=(value); } }
     }
 }
@@ -118,7 +118,7 @@ fn text<'v>(value: &'v Value, field: &str) -> &'v str {
     value[field].as_str().unwrap_or_default()
 }
 
-fn failure(error: &ApiError) -> Markup {
+fn failure(error: &ApiError) -> Html {
     parts::notice(StatusStyle::Bad, html! { (error.text_with_path()) })
 }
 
@@ -152,11 +152,11 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
 }
 
 /// Renders the link to the changes at and below `path`, if the user may read them.
-pub fn button(rights: &PathCapabilities, path: &str) -> Markup {
+pub fn button(rights: &PathCapabilities, path: &str) -> Html {
     html! { @if rights.may("read", HISTORY) { a.button href=(url(ADDRESS, &[("path", path)])) aria-label=(format!("History of {path}")) { "History" } } }
 }
 
-fn filter(selection: &Selection) -> Markup {
+fn filter(selection: &Selection) -> Html {
     html! {
         section.card {
             form method="get" action=(ADDRESS) {
@@ -201,7 +201,7 @@ async fn read_rest(ctx: &PageContext<'_>, selection: &mut Selection, mut first: 
     Ok(first)
 }
 
-async fn changes(ctx: &PageContext<'_>, mut selection: Selection, may_undo: bool) -> Result<Markup, ApiError> {
+async fn changes(ctx: &PageContext<'_>, mut selection: Selection, may_undo: bool) -> Result<Html, ApiError> {
     let is_difference = ctx.query.has("difference");
     let [has_start, has_end] = ["from", "to"].map(|name| !selection.get(name).is_empty());
     let mut first = read_page(ctx, &mut selection, None).await?;
@@ -230,7 +230,7 @@ async fn changes(ctx: &PageContext<'_>, mut selection: Selection, may_undo: bool
 }
 
 /// Shows the net effect of the changes on each object.
-fn difference(changes: &[Value]) -> Markup {
+fn difference(changes: &[Value]) -> Html {
     let mut operations: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for change in changes {
         operations.entry(path_of(change)).or_default().push(text(change, "operation"));

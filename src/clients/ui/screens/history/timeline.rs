@@ -1,7 +1,7 @@
 //! The timeline: the newest changes first, grouped by caller.
 
 use coffer_types::Timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use super::{CALLS_MAX, Caller, Page, Selection, read_page, text};
@@ -59,7 +59,7 @@ pub(super) async fn newest(
 }
 
 /// Renders `changes`, which begin with the newest.
-pub(super) fn draw(changes: &[Value], selection: &Selection) -> Markup {
+pub(super) fn draw(changes: &[Value], selection: &Selection) -> Html {
     let mut groups: Vec<(_, Vec<&Value>)> = Vec::new();
     for change in changes {
         let caller = Caller::of(change);
@@ -87,7 +87,7 @@ pub(super) fn draw(changes: &[Value], selection: &Selection) -> Markup {
     }
 }
 
-fn table(caption: &str, changes: &[&Value], selection: &Selection) -> Markup {
+fn table(caption: &str, changes: &[&Value], selection: &Selection) -> Html {
     let row = |change: &&Value| {
         let time = text(change, "time");
         // An undo takes back a change of the server only at a path.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 
 use super::{ADDRESS, CALLS_MAX, Caller, Selection, failure, path_of, read_page, read_rest, text};
@@ -132,11 +132,11 @@ async fn read_plan(ctx: &PageContext<'_>, pager: &mut UndoPager, selection: &mut
     if listing.next.is_some() { Err(ApiError::because(TOO_LARGE)) } else { Ok((plan, listing.changes)) }
 }
 
-fn preview_screen(body: Markup) -> Screen {
+fn preview_screen(body: Html) -> Screen {
     Screen::new(NavSection::History, "Preview of the undo", body).breadcrumb("History", ADDRESS)
 }
 
-fn preview(plan: &Report, selection: &Selection, authors: &Authors<'_>) -> Markup {
+fn preview(plan: &Report, selection: &Selection, authors: &Authors<'_>) -> Html {
     let callers = authors.of(plan.written());
     let choice = html! {
         @if callers.len() > 1 {
@@ -185,7 +185,7 @@ async fn write(ctx: &PageContext<'_>, mut pager: UndoPager, selection: &Selectio
 }
 
 /// Renders what an undo takes back: `changes by ann and bob to 3 objects`.
-fn subject(report: &Report, callers: &[Caller<'_>]) -> Markup {
+fn subject(report: &Report, callers: &[Caller<'_>]) -> Html {
     html! {
         "changes by "
         @for (at, caller) in callers.iter().enumerate() {
@@ -196,7 +196,7 @@ fn subject(report: &Report, callers: &[Caller<'_>]) -> Markup {
     }
 }
 
-fn form(selection: &Selection, fields: Markup, button: Markup) -> Markup {
+fn form(selection: &Selection, fields: Html, button: Html) -> Html {
     html! {
         form.stored method="post" action=(ADDRESS) {
             (selection.hidden_fields()) (fields) (button) (parts::button(ADDRESS, "Back to the history"))
@@ -205,7 +205,7 @@ fn form(selection: &Selection, fields: Markup, button: Markup) -> Markup {
 }
 
 /// Renders the warnings and the objects of a plan or a result.
-fn details(report: &Report, authors: &Authors<'_>, is_plan: bool) -> Markup {
+fn details(report: &Report, authors: &Authors<'_>, is_plan: bool) -> Html {
     let callers = authors.of(&report.objects);
     let row = |object: &Value| {
         let names: Vec<_> = authors.of([object]).iter().map(|caller| caller.label(&callers)).collect();
@@ -222,7 +222,7 @@ fn details(report: &Report, authors: &Authors<'_>, is_plan: bool) -> Markup {
 }
 
 /// The API reports a plan in the past tense, as it does a result. Only a result is green.
-fn badge(object: &Value, is_plan: bool) -> Markup {
+fn badge(object: &Value, is_plan: bool) -> Html {
     let action = text(object, "action");
     let style = match action {
         "failed" => StatusStyle::Bad,

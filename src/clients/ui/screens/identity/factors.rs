@@ -1,6 +1,6 @@
 //! Second factors: MFA methods, the logins that require them, and the user's own key.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{access, all, form, text};
 use crate::call::ApiCall;
@@ -24,7 +24,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
     let of_types: Vec<String> = TYPES.iter().flat_map(|(kind, ..)| ["", "/", "/x"].map(|rest| of_type(kind, rest))).collect();
     let paths: Vec<&str> = of_types.iter().map(String::as_str).chain([rules.as_str(), one_rule.as_str(), GENERATE]).collect();
     let rights = ctx.rights(&paths).await;
-    let (mut rows, mut wants): (Vec<Vec<Markup>>, Vec<Vec<Markup>>) = Default::default();
+    let (mut rows, mut wants): (Vec<Vec<Html>>, Vec<Vec<Html>>) = Default::default();
     let actions = |kind: &str, at: &str, parameter: (&str, &str), name: &str| {
         html! { span.row-actions {
             @if rights.may_write(at) { a href=(form(&format!("change-{kind}"), &[parameter])) aria-label=(format!("Change {name}")) { "Change" } }

@@ -1,6 +1,6 @@
 //! Group screen: members and policies.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Map, Value, json};
 
 use super::{ENTITIES, GROUPS, IdentityList, aliases, facts, form, text};
@@ -45,7 +45,7 @@ pub async fn show(ctx: &PageContext<'_>, id: &str) -> Result<ScreenOutcome, Scre
     let rights = ctx.rights(&[&path, ALIAS]).await;
     let may_change = rights.may_write(&path) && !is_external;
     let ids = |field: &str| texts(data.get(field).unwrap_or(&Value::Null));
-    let mut members: Vec<Vec<Markup>> = Vec::new();
+    let mut members: Vec<Vec<Html>> = Vec::new();
     for (field, kind_info) in MEMBERS {
         for (id, link) in kind_info.named(ctx, &ids(field)).await {
             let remove = html! {

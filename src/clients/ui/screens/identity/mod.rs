@@ -7,7 +7,7 @@ mod groups;
 pub mod oidc;
 
 use futures::future::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Map, Value};
 
 pub use self::factors::show as factors;
@@ -66,7 +66,7 @@ impl IdentityList {
     }
 
     /// Returns links to the objects with these `ids`. Labels are names, as far as the user may read them.
-    async fn named(&self, ctx: &PageContext<'_>, ids: &[String]) -> Vec<(String, Markup)> {
+    async fn named(&self, ctx: &PageContext<'_>, ids: &[String]) -> Vec<(String, Html)> {
         let read = join_all(ids.iter().take(LOOKUPS_MAX).map(|id| async { ctx.data(&self.api(id)).await.unwrap_or_default() })).await;
         let names = read.iter().map(|data| text(data, "name")).chain(std::iter::repeat(""));
         let links = ids.iter().zip(names).map(|(id, name)| {
@@ -158,8 +158,8 @@ fn summary(about: &Map<String, Value>) -> String {
 }
 
 /// Renders aliases as rows, with their actions.
-fn aliases(aliases: &[Value], kind: &str, of: &str, may_change: bool) -> Markup {
-    let rows: Vec<Vec<Markup>> = aliases
+fn aliases(aliases: &[Value], kind: &str, of: &str, may_change: bool) -> Html {
+    let rows: Vec<Vec<Html>> = aliases
         .iter()
         .map(|alias| {
             let [id, name, path] = ["id", "name", "mount_path"].map(|field| alias[field].as_str().unwrap_or_default());
@@ -178,7 +178,7 @@ fn aliases(aliases: &[Value], kind: &str, of: &str, may_change: bool) -> Markup 
 }
 
 /// Renders the response fields that the screen does not show elsewhere.
-fn facts(data: &Map<String, Value>, links: &[&str]) -> Markup {
+fn facts(data: &Map<String, Value>, links: &[&str]) -> Html {
     html! {
         section.card { dl.facts {
             @for name in links { @if let Some(value) = data.get(*name) { div { dt { (crate::input::label(name)) } dd { (parts::value(name, value)) } } } }

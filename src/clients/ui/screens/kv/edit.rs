@@ -3,7 +3,7 @@
 //!
 //! With KV version 2, writes are compare-and-set: they contain the expected version, so that concurrent changes are not overwritten.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Map, Value, json};
 
 use super::Kv;
@@ -189,7 +189,7 @@ async fn write(
     }
 }
 
-fn form(ctx: &PageContext<'_>, stored: &[Row], above: Markup, error: Option<String>, back: &str) -> Markup {
+fn form(ctx: &PageContext<'_>, stored: &[Row], above: Html, error: Option<String>, back: &str) -> Html {
     let sent = if ctx.is_sent() && !ctx.form.has("json") { Some(sent_rows(&ctx.form)) } else { None };
     let mut rows = sent.unwrap_or_else(|| stored.to_vec());
     let was_json = ctx.form.has("json");
@@ -237,7 +237,7 @@ fn form(ctx: &PageContext<'_>, stored: &[Row], above: Markup, error: Option<Stri
     }
 }
 
-fn pair(row: &Row, at: usize) -> Markup {
+fn pair(row: &Row, at: usize) -> Html {
     html! {
         div.pair {
             input type="text" name="name" value=(row.name) placeholder="name" aria-label=(format!("Name {at}")) autocomplete="off" spellcheck="false" autocapitalize="off";

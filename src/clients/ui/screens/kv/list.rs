@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::Kv;
 use crate::browser::in_query;
@@ -71,7 +71,7 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
 }
 
 /// Renders the search field: filters this folder by prefix, or searches all folders below.
-pub fn search(text: &str) -> Markup {
+pub fn search(text: &str) -> Html {
     html! {
         form.find method="get" role="search" {
             label.unseen for="prefix" { "Find names" }
@@ -82,7 +82,7 @@ pub fn search(text: &str) -> Markup {
     }
 }
 
-fn rows(kv: &Kv, folder: &str, names: &[&String], next: Option<&str>) -> Markup {
+fn rows(kv: &Kv, folder: &str, names: &[&String], next: Option<&str>) -> Html {
     html! {
         @for name in names {
             li { a href=(kv.mount.at(&format!("{folder}{name}"))) { (icon(if name.ends_with('/') { Icon::Folder } else { Icon::Key })) (name) } }

@@ -8,7 +8,7 @@ mod search;
 mod secret;
 mod versions;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 pub use self::search::show as search;
 
@@ -37,7 +37,7 @@ impl Kv {
     }
 
     /// Creates a screen for `path`, with its folders as breadcrumbs.
-    fn screen(&self, path: &str, body: Markup) -> Screen {
+    fn screen(&self, path: &str, body: Html) -> Screen {
         let inner = path.strip_suffix('/').unwrap_or(path);
         let title = inner.rsplit('/').next().filter(|name| !name.is_empty()).unwrap_or(self.mount.name());
         let is_folder = inner.is_empty() || path.ends_with('/');
@@ -53,19 +53,19 @@ impl Kv {
     }
 
     /// Creates a screen below the one for `path`.
-    fn step(&self, path: &str, title: impl Into<String>, body: Markup) -> Screen {
+    fn step(&self, path: &str, title: impl Into<String>, body: Html) -> Screen {
         let screen = self.screen(path, body);
         let name = screen.title.trim_end_matches('/').to_owned();
         Screen { title: title.into(), ..screen.breadcrumb(name, self.mount.at(path)) }
     }
 
     /// Renders the link to the history of a secret or a folder. A cubbyhole has none.
-    fn history(&self, rights: &PathCapabilities, path: &str) -> Markup {
+    fn history(&self, rights: &PathCapabilities, path: &str) -> Html {
         html! { @if self.mount.kind != "cubbyhole" { (history::button(rights, &format!("{}{path}", self.mount.path))) } }
     }
 
     /// Renders links to the other screens of a secret, as far as the user may read its metadata.
-    fn tabs(&self, path: &str, current: &str, may_see_metadata: bool) -> Markup {
+    fn tabs(&self, path: &str, current: &str, may_see_metadata: bool) -> Html {
         let items = [("Secret", ""), ("Versions", "versions"), ("Metadata", "metadata")];
         let items = items.map(|(text, view)| (text, self.at(path, view), text == current));
         html! { @if self.is_versioned && may_see_metadata { (parts::tabs("Secret", &items)) } }

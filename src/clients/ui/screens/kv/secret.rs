@@ -117,7 +117,7 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
     Ok(kv.screen(path, body).actions(actions).call(call).into())
 }
 
-fn gone(version: &Version, may_undelete: bool) -> maud::Markup {
+fn gone(version: &Version, may_undelete: bool) -> maud::Html {
     let is_destroyed = version.metadata["destroyed"] == true;
     let when = version.metadata["deletion_time"].as_str().unwrap_or_default();
     let title = if is_destroyed { "This version was destroyed" } else { "This version was deleted" };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Map, Value};
 
 use super::secret::{read, text_of};
@@ -44,7 +44,7 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
         .collect();
     versions.sort_by_key(|(number, _)| std::cmp::Reverse(*number));
     let newest = metadata.get("current_version").and_then(Value::as_u64).unwrap_or(0);
-    let rows: Vec<Vec<Markup>> = versions
+    let rows: Vec<Vec<Html>> = versions
         .iter()
         .map(|(number, version)| {
             let is_destroyed = version["destroyed"] == true;
@@ -75,7 +75,7 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
 }
 
 /// Renders the form that chooses two versions to compare.
-fn chooser(all: &[u64], from: u64, to: u64) -> Markup {
+fn chooser(all: &[u64], from: u64, to: u64) -> Html {
     html! {
         form.find method="get" {
             input type="hidden" name="compare" value="";
@@ -116,7 +116,7 @@ pub async fn compare(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<Scree
     let (before, after) = (older.data.as_ref().unwrap_or(&empty), newer.data.as_ref().unwrap_or(&empty));
     let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
     let shown = |name: &String, value: Option<&Value>| html! { @if let Some(value) = value { (parts::masked(name, &text_of(value))) } @else { span.faint { "–" } } };
-    let rows: Vec<Vec<Markup>> = names
+    let rows: Vec<Vec<Html>> = names
         .into_iter()
         .map(|name| {
             let (old, new) = (before.get(name), after.get(name));

@@ -5,7 +5,7 @@
 mod caller;
 mod who_can;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use self::caller::Caller;
 pub use self::caller::{ENTITY, TOKEN};
@@ -65,7 +65,7 @@ pub async fn show(ctx: &PageContext<'_>) -> ScreenOutcome {
     Screen::new(NavSection::Policies, "Test permissions", body).breadcrumb("Policies", ADDRESS).into()
 }
 
-async fn result(ctx: &PageContext<'_>, auth: &[mounts::Mount], path: &str) -> Markup {
+async fn result(ctx: &PageContext<'_>, auth: &[mounts::Mount], path: &str) -> Html {
     let named = ctx.query.text("operation");
     let (_, operation, needed) = OPERATIONS.iter().find(|(value, ..)| *value == named).unwrap_or(&OPERATIONS[0]);
     let tested = async {
@@ -102,12 +102,12 @@ async fn result(ctx: &PageContext<'_>, auth: &[mounts::Mount], path: &str) -> Ma
     }
 }
 
-fn links(names: &[String]) -> Markup {
+fn links(names: &[String]) -> Html {
     html! { @if names.is_empty() { span.faint { "–" } } ul.values { @for name in names { li { (link(name)) } } } }
 }
 
 /// Renders the decision as one sentence.
-fn verdict(name: &str, operation: &str, path: &str, decision: &PolicyDecision) -> Markup {
+fn verdict(name: &str, operation: &str, path: &str, decision: &PolicyDecision) -> Html {
     let lacks_sudo = decision.is_allowed && sudo::requires_sudo(path) && !decision.is_sudo;
     let is_allowed = decision.is_allowed && !lacks_sudo;
     let reason = match decision {
@@ -125,6 +125,6 @@ fn verdict(name: &str, operation: &str, path: &str, decision: &PolicyDecision) -
 }
 
 /// Renders a button that opens the test for a caller.
-pub fn button(of: &str, name: &str) -> Markup {
+pub fn button(of: &str, name: &str) -> Html {
     parts::button(&url(ADDRESS, &[(TEST, "yes"), ("of", of), ("name", name)]), "Test permissions")
 }

@@ -1,6 +1,6 @@
 //! The policies, groups, entities and roles that allow the tested request.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 
 use super::links;
@@ -11,7 +11,7 @@ use crate::parts;
 const WHO_CAN: &str = "sys/policies/who-can";
 
 /// Renders nothing for a user without the permission.
-pub(super) async fn section(ctx: &PageContext<'_>, operation: &str, path: &str) -> Markup {
+pub(super) async fn section(ctx: &PageContext<'_>, operation: &str, path: &str) -> Html {
     if !ctx.rights(&[WHO_CAN]).await.may_write(WHO_CAN) {
         return html! {};
     }
@@ -30,7 +30,7 @@ pub(super) async fn section(ctx: &PageContext<'_>, operation: &str, path: &str) 
     }
 }
 
-fn row(entry: &Value) -> Vec<Markup> {
+fn row(entry: &Value) -> Vec<Html> {
     let text = |field: &str| entry[field].as_str().unwrap_or_default();
     let rule = html! { code { (text("rule")) } @if entry["conditional"] == true { " with conditions" } };
     vec![html! { (text("path")) }, rule, links(&texts(&entry["policies"]))]

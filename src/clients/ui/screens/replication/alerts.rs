@@ -1,12 +1,12 @@
 //! Alerts at the top of the screen: a problem of the role, and writes that exist only in this site.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::status::ReplicationStatus;
 use crate::parts::{self, StatusStyle};
 
 /// Renders the alerts of both types of replication.
-pub fn draw(performance: &ReplicationStatus, dr: &ReplicationStatus) -> Markup {
+pub fn draw(performance: &ReplicationStatus, dr: &ReplicationStatus) -> Html {
     html! {
         // A site that its DR secondary has replaced reports that in both types.
         @if !dr.0.contains_key("fenced_by_generation") { (role_alert(performance)) }
@@ -17,7 +17,7 @@ pub fn draw(performance: &ReplicationStatus, dr: &ReplicationStatus) -> Markup {
     }
 }
 
-fn role_alert(status: &ReplicationStatus) -> Markup {
+fn role_alert(status: &ReplicationStatus) -> Html {
     let (reason, successor) = (status.text("state_reason"), status.text("successor_api_addr"));
     html! {
         @if !reason.is_empty() {
@@ -29,7 +29,7 @@ fn role_alert(status: &ReplicationStatus) -> Markup {
     }
 }
 
-fn diverged_writes(status: &ReplicationStatus, path: &str) -> Markup {
+fn diverged_writes(status: &ReplicationStatus, path: &str) -> Html {
     let (only_here, diverged) = (status.number("writes_only_here"), status.number("diverged_writes"));
     html! {
         @if only_here > 0 {

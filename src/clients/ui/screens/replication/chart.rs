@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::history::{Event, KEPT, Sample};
 use crate::parts::{span, table};
@@ -65,7 +65,7 @@ fn line(samples: &[Sample], name: &str, top: f64, times: Times) -> String {
 }
 
 /// Returns the maximum lag of each minute, newest first, for screen readers and for people who want numbers.
-fn by_minute(samples: &[Sample], names: &[&String], now: Timestamp) -> Vec<Vec<Markup>> {
+fn by_minute(samples: &[Sample], names: &[&String], now: Timestamp) -> Vec<Vec<Html>> {
     let minute = |sample: &Sample| now.since(sample.at).as_secs() / 60;
     let highest = |at: u64, name: &String| {
         let lags = samples.iter().filter(|sample| minute(sample) == at).filter_map(|sample| sample.lags.get(name).copied().flatten());
@@ -80,7 +80,7 @@ fn by_minute(samples: &[Sample], names: &[&String], now: Timestamp) -> Vec<Vec<M
 }
 
 /// Renders the chart.
-pub fn draw(samples: &[Sample], events: &[Event], now: Timestamp) -> Markup {
+pub fn draw(samples: &[Sample], events: &[Event], now: Timestamp) -> Html {
     let names: Vec<&String> =
         samples.iter().flat_map(|sample| sample.lags.keys()).collect::<BTreeSet<_>>().into_iter().take(LINES_MAX).collect();
     let highest = samples.iter().flat_map(|sample| sample.lags.values().flatten()).fold(0.0, |a: f64, b| a.max(*b));
@@ -138,8 +138,7 @@ mod tests {
         let sample = |at: u64, lag: Option<f64>| Sample { at: Timestamp(at), lags: [("eu".to_owned(), lag)].into() };
         let samples = [sample(0, None), sample(60_000, Some(0.5)), sample(70_000, Some(2.0)), sample(125_000, Some(0.0))];
         let rows = by_minute(&samples, &[&"eu".to_owned()], Timestamp(130_000));
-        let rows: Vec<String> =
-            rows.into_iter().map(|row| row.into_iter().map(Markup::into_string).collect::<Vec<_>>().join(": ")).collect();
+        let rows: Vec<String> = rows.into_iter().map(|row| row.into_iter().map(Html::into_string).collect::<Vec<_>>().join(": ")).collect();
         assert_eq!(rows, ["The last minute: 0.0 s", "1 min ago: 2.0 s", "2 min ago: no number"]);
     }
 

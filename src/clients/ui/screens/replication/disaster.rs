@@ -1,13 +1,13 @@
 //! Disaster recovery replication: one row per site, on the DR primary and on its DR secondaries.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::figures;
 use super::status::{RemoteCluster, ReplicationStatus, lag_text};
 use crate::parts;
 use coffer_types::Timestamp;
 
-fn row(name: &str, role: &str, state: Markup, link: Option<&RemoteCluster>) -> Vec<Markup> {
+fn row(name: &str, role: &str, state: Html, link: Option<&RemoteCluster>) -> Vec<Html> {
     vec![
         html! { (name) },
         html! { (role) },
@@ -18,7 +18,7 @@ fn row(name: &str, role: &str, state: Markup, link: Option<&RemoteCluster>) -> V
 }
 
 /// Renders the actions that fit the role. `buttons` renders those that the user may run.
-pub fn actions(dr: &ReplicationStatus, buttons: impl Fn(&[&str]) -> Markup) -> Markup {
+pub fn actions(dr: &ReplicationStatus, buttons: impl Fn(&[&str]) -> Html) -> Html {
     let ids: &[&str] = match dr.mode() {
         "primary" => &["dr-add-secondary", "dr-switchover", "dr-demote", "dr-disable-primary"],
         "secondary" => &["dr-promote", "dr-update-primary", "dr-disable-secondary"],
@@ -27,7 +27,7 @@ pub fn actions(dr: &ReplicationStatus, buttons: impl Fn(&[&str]) -> Markup) -> M
     };
     let buttons = buttons(ids);
     html! {
-        @if !buttons.0.is_empty() {
+        @if !parts::is_empty(&buttons) {
             (parts::card("Disaster recovery role", html! {
                 @if dr.mode() == "disabled" { p { "A DR secondary is a complete copy of a site, with tokens and leases. It takes over if the site is lost." } }
                 div.actions { (buttons) }
@@ -37,9 +37,9 @@ pub fn actions(dr: &ReplicationStatus, buttons: impl Fn(&[&str]) -> Markup) -> M
 }
 
 /// Renders the figures and the other sites. Empty without DR replication.
-pub fn draw(dr: &ReplicationStatus, now: Timestamp) -> Markup {
+pub fn draw(dr: &ReplicationStatus, now: Timestamp) -> Html {
     let links = dr.secondaries();
-    let rows: Vec<Vec<Markup>> = match dr.primary() {
+    let rows: Vec<Vec<Html>> = match dr.primary() {
         Some(primary) => {
             let name = if primary.api_addr.is_empty() { dr.text("primary_cluster_addr") } else { &primary.api_addr };
             vec![row(name, "DR primary", parts::badge(primary.tone(), primary.state_name()), Some(&primary))]

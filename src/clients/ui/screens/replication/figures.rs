@@ -1,19 +1,19 @@
 //! Large figures on top of the replication screen: state, lag and last heartbeat. Pure.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::status::{self, ReplicationStatus};
 use crate::parts;
 use coffer_types::Timestamp;
 
 /// Renders a time as its age. The exact time is in the tooltip.
-fn age(text: &str, now: Timestamp) -> Markup {
+fn age(text: &str, now: Timestamp) -> Html {
     let Some(at) = Timestamp::parse_rfc3339(text).filter(|at| at.0 > 0) else { return html! { "never" } };
     html! { time datetime=(text) title=(text) { (parts::span(now.since(at).as_secs())) " ago" } }
 }
 
 /// Renders the figures of a site. A primary shows the slowest secondary, and the one that was silent for the longest time.
-pub fn draw(replication: &ReplicationStatus, now: Timestamp) -> Markup {
+pub fn draw(replication: &ReplicationStatus, now: Timestamp) -> Html {
     let links = replication.secondaries();
     let (lag, heartbeat) = match replication.primary() {
         Some(primary) => (primary.lag, primary.heartbeat),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 
 use super::ReplicationStatus;
@@ -86,7 +86,7 @@ fn selected(ctx: &PageContext<'_>) -> BTreeSet<String> {
     ctx.form.all("path").chain(others).map(str::to_owned).collect()
 }
 
-fn form(id: &str, mode: &str, paths: &BTreeSet<String>, known: &BTreeSet<String>, error: &str) -> Markup {
+fn form(id: &str, mode: &str, paths: &BTreeSet<String>, known: &BTreeSet<String>, error: &str) -> Html {
     let others: Vec<&str> = paths.difference(known).map(String::as_str).collect();
     html! {
         section.card.form {

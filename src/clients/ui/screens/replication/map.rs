@@ -3,13 +3,13 @@
 use std::ptr;
 
 use coffer_health::{Set, Site, SiteState};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::parts::{self, StatusStyle};
 use crate::screens::health::node_state;
 
 /// Renders all sites. `actions` renders the buttons of a site.
-pub fn draw(set: &Set, actions: &dyn Fn(&Site) -> Markup) -> Markup {
+pub fn draw(set: &Set, actions: &dyn Fn(&Site) -> Html) -> Html {
     html! { div.map tabindex="0" role="region" aria-label="Sites and nodes" { (branches(set, None, actions)) } }
 }
 
@@ -22,7 +22,7 @@ fn source<'s>(set: &'s Set, site: &Site) -> Option<&'s Site> {
     set.sites.iter().find(is_original).or(set.primary())
 }
 
-fn branches(set: &Set, parent: Option<&Site>, actions: &dyn Fn(&Site) -> Markup) -> Markup {
+fn branches(set: &Set, parent: Option<&Site>, actions: &dyn Fn(&Site) -> Html) -> Html {
     // Ids are not unique: each site names its own DR secondaries.
     let sites: Vec<&Site> = set.sites.iter().filter(|site| source(set, site).map(ptr::from_ref) == parent.map(ptr::from_ref)).collect();
     html! {
@@ -70,7 +70,7 @@ fn lag(site: &Site) -> Option<String> {
     })
 }
 
-fn link(site: &Site) -> Markup {
+fn link(site: &Site) -> Html {
     let (style, text) = match site.state {
         SiteState::Streaming | SiteState::Syncing => (state(site).0, lag(site).unwrap_or_else(|| "lag unknown".to_owned())),
         SiteState::Unknown => (StatusStyle::Plain, "unknown".to_owned()),
@@ -79,7 +79,7 @@ fn link(site: &Site) -> Markup {
     html! { div.link.(style.class()) { span { (text) } } }
 }
 
-fn card(set: &Set, site: &Site, has_link: bool, actions: Markup) -> Markup {
+fn card(set: &Set, site: &Site, has_link: bool, actions: Html) -> Html {
     let is_observer = site.id == set.observer;
     let (style, state) = state(site);
     let has_lag_on_link = has_link && matches!(site.state, SiteState::Streaming | SiteState::Syncing);

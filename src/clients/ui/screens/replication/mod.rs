@@ -11,7 +11,7 @@ mod map;
 pub mod sites;
 mod status;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 pub use history::History;
 pub use status::ReplicationStatus;
@@ -79,7 +79,7 @@ async fn rights(ctx: &PageContext<'_>) -> PathCapabilities {
         .await
 }
 
-fn buttons(rights: &PathCapabilities, ids: &[&str]) -> Markup {
+fn buttons(rights: &PathCapabilities, ids: &[&str]) -> Html {
     html! {
         @for (id, (_, _, text, tone)) in ids.iter().filter(|id| may(rights, id)).filter_map(|id| Some((id, action(id.strip_prefix(DR).unwrap_or(id))?))) {
             @let to = format!("/ui/do/{id}");
@@ -152,7 +152,7 @@ pub async fn below(ctx: &PageContext<'_>, rest: &str) -> Result<ScreenOutcome, S
     }
 }
 
-fn invitation(rights: &PathCapabilities) -> Markup {
+fn invitation(rights: &PathCapabilities) -> Html {
     html! {
         div.columns {
             (parts::card("Performance primary", html! {
@@ -169,7 +169,7 @@ fn invitation(rights: &PathCapabilities) -> Markup {
 }
 
 /// Renders the state of the links of performance replication.
-fn links(ctx: &PageContext<'_>, replication: &ReplicationStatus, rights: &PathCapabilities) -> Markup {
+fn links(ctx: &PageContext<'_>, replication: &ReplicationStatus, rights: &PathCapabilities) -> Html {
     let now = ctx.node.now();
     let (samples, events) = ctx.ui.history.all();
     html! {
@@ -183,7 +183,7 @@ fn links(ctx: &PageContext<'_>, replication: &ReplicationStatus, rights: &PathCa
 }
 
 /// Renders the progress of a synchronization or repair.
-fn fill(ctx: &PageContext<'_>, replication: &ReplicationStatus) -> Markup {
+fn fill(ctx: &PageContext<'_>, replication: &ReplicationStatus) -> Html {
     let (done, total) = (replication.number("sync_progress"), replication.number("sync_total_keys"));
     let left = ctx.ui.history.time_left(total.saturating_sub(done));
     let steps = [
@@ -208,9 +208,9 @@ fn fill(ctx: &PageContext<'_>, replication: &ReplicationStatus) -> Markup {
     }
 }
 
-fn secondaries(replication: &ReplicationStatus, rights: &PathCapabilities) -> Markup {
+fn secondaries(replication: &ReplicationStatus, rights: &PathCapabilities) -> Html {
     let links = replication.secondaries();
-    let rows: Vec<Vec<Markup>> = replication
+    let rows: Vec<Vec<Html>> = replication
         .known_secondaries()
         .iter()
         .map(|id| {
@@ -236,7 +236,7 @@ fn secondaries(replication: &ReplicationStatus, rights: &PathCapabilities) -> Ma
     }
 }
 
-fn details(replication: &ReplicationStatus) -> Vec<(&'static str, Markup)> {
+fn details(replication: &ReplicationStatus) -> Vec<(&'static str, Html)> {
     let text = |name: &str| html! { span.text { (replication.text(name)) } };
     let number = |name: &str| html! { (replication.number(name)) };
     let mut rows = vec![("Mode", text("mode")), ("State in the API", text("state"))];

@@ -2,7 +2,7 @@
 
 use coffer_health::{Report, Set, Settings, Site, SiteState};
 use coffer_types::Timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::map;
 use crate::browser::url;
@@ -28,7 +28,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
     Ok(Screen::new(NavSection::Sites, "All sites", body).actions(actions).call(ApiCall::read(health::REPORT)).into())
 }
 
-async fn draw(ctx: &PageContext<'_>, report: &Report) -> Markup {
+async fn draw(ctx: &PageContext<'_>, report: &Report) -> Html {
     let set = &report.set;
     let new_schedule = format!("{SCHEDULES}new");
     let rights = ctx.rights(&[SWITCHOVER, DR_SWITCHOVER, CONFIG, TOPOLOGY, &new_schedule]).await;
@@ -53,7 +53,7 @@ async fn best_candidate(ctx: &PageContext<'_>) -> Option<String> {
 }
 
 /// Renders the button that makes `site` the primary, if a switchover from here can do that.
-fn switchover(set: &Set, site: &Site, rights: &PathCapabilities) -> Markup {
+fn switchover(set: &Set, site: &Site, rights: &PathCapabilities) -> Html {
     let (form, is_possible) = match &site.copy_of {
         None => ("/ui/do/switchover", rights.may_write(SWITCHOVER)),
         Some(original) => ("/ui/do/dr-switchover", *original == set.observer && rights.may_write(DR_SWITCHOVER)),
@@ -65,7 +65,7 @@ fn switchover(set: &Set, site: &Site, rights: &PathCapabilities) -> Markup {
     }
 }
 
-fn settings_card(settings: &Settings, may_change: bool) -> Markup {
+fn settings_card(settings: &Settings, may_change: bool) -> Html {
     let durability = match settings.durability.as_str() {
         "async" => "a failover can lose the last writes.",
         "sync" => "a write waits for a second site, if one is in sync.",
@@ -84,7 +84,7 @@ fn settings_card(settings: &Settings, may_change: bool) -> Markup {
     parts::card("Settings of the set", content)
 }
 
-fn backups_card(set: &Set, may_schedule: bool) -> Markup {
+fn backups_card(set: &Set, may_schedule: bool) -> Html {
     let is_primary = |site: &Site| set.primary().is_some_and(|primary| primary.id == site.id);
     let backups = set.sites.iter().flat_map(|site| site.backups.iter().map(move |backup| (site, backup)));
     let running: Vec<_> = backups.filter(|(site, backup)| !backup.follows_primary || is_primary(site)).collect();

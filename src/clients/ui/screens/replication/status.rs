@@ -1,6 +1,6 @@
 //! Replication status of this site, from `sys/replication/performance/status`.
 
-use maud::Markup;
+use maud::Html;
 use serde_json::{Map, Value};
 
 use crate::call::ApiCall;
@@ -166,7 +166,7 @@ impl ReplicationStatus {
         }
     }
     /// Renders the state of the link to the secondary `id`.
-    pub fn link_badge(&self, id: &str) -> Markup {
+    pub fn link_badge(&self, id: &str) -> Html {
         let (style, name) = self.link_state(id);
         badge(style, &name)
     }

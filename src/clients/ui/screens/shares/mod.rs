@@ -4,7 +4,7 @@ mod rekey;
 mod root;
 mod unseal;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 pub use self::rekey::{keys, show as rekey};
 pub use self::root::show as generate_root;
@@ -19,7 +19,7 @@ use crate::parts::{self, StatusStyle};
 const SERVER: (&str, &str) = ("Server", "/ui/cluster");
 
 /// Renders the number of submitted and required shares.
-pub fn progress(provided: u64, needed: u64) -> Markup {
+pub fn progress(provided: u64, needed: u64) -> Html {
     html! { p.progress { progress max=(needed) value=(provided) aria-label="Key shares submitted" {} " " (provided) "/" (needed) " keys provided" } }
 }
 

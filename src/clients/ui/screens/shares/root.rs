@@ -13,7 +13,7 @@ const ATTEMPT: &str = "sys/generate-root/attempt";
 const PAGE: &str = "/ui/generate-root";
 const TITLE: &str = "A new root token";
 
-fn screen(body: maud::Markup) -> ScreenOutcome {
+fn screen(body: maud::Html) -> ScreenOutcome {
     Screen::new(NavSection::Status, TITLE, body).breadcrumb(SERVER.0, SERVER.1).into()
 }
 

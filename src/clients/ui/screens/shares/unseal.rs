@@ -1,7 +1,7 @@
 //! Unseal screen: sends each key share to all sealed nodes of the cluster.
 
 use futures::future::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 
 use super::{go, progress};
@@ -25,8 +25,8 @@ async fn ask_all(ctx: &PageContext<'_>, peers: &[Peer], call: &ApiCall) -> Vec<V
     .await
 }
 
-fn list(peers: &[Peer], seals: &[Value]) -> Markup {
-    let rows: Vec<Vec<Markup>> = peers
+fn list(peers: &[Peer], seals: &[Value]) -> Html {
+    let rows: Vec<Vec<Html>> = peers
         .iter()
         .zip(seals)
         .map(|(peer, seal)| {

@@ -111,7 +111,7 @@ fn title(ctx: &PageContext<'_>) -> String {
     format!("Sign in to {}", if ctx.cluster().is_empty() { "Coffer" } else { ctx.cluster() })
 }
 
-fn failed(error: &ApiError) -> maud::Markup {
+fn failed(error: &ApiError) -> maud::Html {
     parts::notice(StatusStyle::Bad, html! { "Authentication failed: " (error.text()) })
 }
 

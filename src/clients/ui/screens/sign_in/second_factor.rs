@@ -99,7 +99,7 @@ pub async fn show(ctx: &PageContext<'_>) -> ScreenOutcome {
     let again = |error| ask(ctx, &requirement_json, to, Some(&error)).map_or_else(|| go("/ui/sign-in"), ScreenOutcome::from);
     let codes = ctx.form.iter().filter_map(|(name, typed)| {
         let code: String = typed.split_whitespace().collect();
-        Some((name.strip_prefix(CODE)?.to_owned(), json!([code]))).filter(|_| !code.is_empty())
+        (!code.is_empty()).then_some((name.strip_prefix(CODE)?.to_owned(), json!([code])))
     });
     let mut codes: Map<String, Value> = codes.collect();
     add_pushes(&requirement_json, &mut codes);

@@ -1,6 +1,6 @@
 //! Form of a task: renders it, and makes its API calls.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 
 use super::list::label_of;
@@ -212,11 +212,11 @@ impl TaskScreen<'_> {
     }
 
     /// Renders a task for a new mount.
-    pub(super) async fn first_form(&self, task: &'static Task) -> Markup {
+    pub(super) async fn first_form(&self, task: &'static Task) -> Html {
         html! { h2 { (task.title) } (self.body(task, &self.inputs(task, true).await, &[], true)) }
     }
 
-    fn body(&self, task: &Task, inputs: &[Input], errors: &[String], is_first: bool) -> Markup {
+    fn body(&self, task: &Task, inputs: &[Input], errors: &[String], is_first: bool) -> Html {
         if !task.choices.is_empty() {
             let choices = task.choices.iter().filter_map(|id| self.task(id));
             return html! {

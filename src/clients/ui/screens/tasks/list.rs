@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::future::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use super::offers::lists_of;
@@ -69,7 +69,7 @@ impl TaskScreen<'_> {
     }
 
     /// Renders a list.
-    pub(super) async fn list(&self, list: &List) -> Result<Markup, ScreenError> {
+    pub(super) async fn list(&self, list: &List) -> Result<Html, ScreenError> {
         let call = ApiCall::list(format!("{}{}", self.mount.path, list.path)).with("limit", NAMES_MAX.to_string());
         let data = match self.ctx.call_api(&call).await {
             Ok(response) => data_of(response),
@@ -94,7 +94,7 @@ impl TaskScreen<'_> {
         title: &str,
         list: &List,
         rank: fn(&Values, Timestamp) -> Option<Timestamp>,
-    ) -> Result<Markup, ScreenError> {
+    ) -> Result<Html, ScreenError> {
         let call = ApiCall::list(format!("{}{}", self.mount.path, list.path)).with("limit", (READS_MAX + 1).to_string());
         let response = match self.ctx.call_api(&call).await {
             Ok(response) => response,
@@ -131,7 +131,7 @@ impl TaskScreen<'_> {
     }
 
     /// Renders a list for a user who may not list: the objects that their policies name, and a field for names that wildcards allow.
-    async fn without_listing(&self, list: &List) -> Markup {
+    async fn without_listing(&self, list: &List) -> Html {
         let PolicyNames { complete, examples } = self.policy_names(list.tasks);
         let item = format!("{}{}", self.mount.path, list.item);
         let readable = self.policy_paths.names(std::slice::from_ref(&item)).complete;
@@ -165,7 +165,7 @@ impl TaskScreen<'_> {
 
     /// Renders the objects `names`. `infos` has fields from the listing. Each row offers the first `tasks_max` tasks that its object
     /// supports, but only the list's main task may be one that deletes.
-    async fn table(&self, list: &List, names: Vec<String>, infos: &Value, tasks_max: usize) -> Markup {
+    async fn table(&self, list: &List, names: Vec<String>, infos: &Value, tasks_max: usize) -> Html {
         let window = Window::new(names, &self.ctx.query);
         let names = &window.names;
         let objects = join_all(names.iter().map(|name| self.object(list, name, infos.get(name)))).await;

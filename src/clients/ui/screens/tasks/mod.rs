@@ -8,7 +8,7 @@ mod template;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Map, Value};
 
 use super::identity::oidc;
@@ -132,7 +132,7 @@ impl TaskScreen<'_> {
     }
 
     /// Renders buttons for the tasks that the user may run. Tasks without input run at once.
-    fn buttons(&self, ids: &[&str], name: &str, rights: &PathCapabilities, is_in_row: bool) -> Markup {
+    fn buttons(&self, ids: &[&str], name: &str, rights: &PathCapabilities, is_in_row: bool) -> Html {
         let tasks = self.allowed(ids, name, rights).into_iter();
         html! {
             @for (at, task) in tasks.enumerate() {
@@ -148,7 +148,7 @@ impl TaskScreen<'_> {
     }
 
     /// Renders the links to the tabs and to the generic list of API calls.
-    fn tabs(&self, usable: &[&Tab], current: &str) -> Markup {
+    fn tabs(&self, usable: &[&Tab], current: &str) -> Html {
         let tabs = usable.iter().map(|tab| (tab.title, self.tab_address(tab), tab.title == current));
         let all = ("All API calls", format!("{}?{ALL_CALLS}", self.mount.at("")), false);
         parts::tabs(self.page.title, &tabs.chain([all]).collect::<Vec<_>>())
@@ -203,7 +203,7 @@ impl TaskScreen<'_> {
         Ok(self.breadcrumbs(screen))
     }
 
-    async fn block(&self, block: &Block, rights: &PathCapabilities) -> Result<Markup, ScreenError> {
+    async fn block(&self, block: &Block, rights: &PathCapabilities) -> Result<Html, ScreenError> {
         match block {
             Block::List(list) => self.list(list).await,
             Block::Excerpt { title, list, rank } => self.excerpt(title, list, *rank).await,
@@ -236,7 +236,7 @@ impl TaskScreen<'_> {
     }
 
     /// Renders the first task of a new mount.
-    async fn start(&self) -> Markup {
+    async fn start(&self) -> Html {
         let Some((start, task)) = self.page.start.as_ref().and_then(|start| Some((start, self.task(start.task)?))) else { return html! {} };
         let rights = self.rights(&[&[start.task], start.others].concat(), &[""]).await;
         let mut blocks = Vec::new();
@@ -253,7 +253,7 @@ impl TaskScreen<'_> {
 }
 
 /// Renders fields of an object with their labels.
-fn facts(columns: &[Column], data: &Values, render: fn(&str, &Value) -> Markup) -> Markup {
+fn facts(columns: &[Column], data: &Values, render: fn(&str, &Value) -> Html) -> Html {
     let shown = |field: &str| match field.strip_prefix("base64:") {
         Some(field) => {
             let text = data.get(field).and_then(Value::as_str).and_then(|text| STANDARD.decode(text).ok());

@@ -87,7 +87,7 @@ pub fn prelogin(encryption: u8) -> [u8; 18] {
 
 /// Returns the option `ENCRYPTION` of a prelogin message.
 pub fn encryption_of(prelogin: &[u8]) -> Option<u8> {
-    let option = prelogin.chunks_exact(5).take_while(|option| option[0] != 0xFF).find(|option| option[0] == 1)?;
+    let option = prelogin.as_chunks::<5>().0.iter().take_while(|option| option[0] != 0xFF).find(|option| option[0] == 1)?;
     prelogin.get(usize::from(u16::from_be_bytes([option[1], option[2]]))).copied()
 }
 

@@ -97,7 +97,7 @@ impl Parameters {
                     }
                 };
                 self.checks_certificate = checks;
-                return Ok(Some(format!("sslmode={mode}")).filter(|_| !mode.is_empty()));
+                return Ok((!mode.is_empty()).then(|| format!("sslmode={mode}")));
             }
             "sslrootcert" => self.root_certificate = file(),
             "sslcert" => self.certificate = file(),

@@ -38,7 +38,7 @@ pub(super) struct NewestVersions(OnceLock<Mutex<RecordCache>>);
 
 impl NewestVersions {
     fn cache(&self) -> MutexGuard<'_, RecordCache> {
-        let cache = self.0.get_or_init(|| Mutex::new(Cache::with_weighter(1024, CACHE_BYTES, RecordBytes)));
+        let cache = self.0.get_or_init(|| Mutex::new(Cache::with_weighter(CACHE_BYTES, RecordBytes)));
         cache.lock()
     }
 

@@ -55,8 +55,8 @@ pub fn sid(bytes: &[u8]) -> Option<String> {
     }
     let authority = head[2..].iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte));
     let mut text = format!("S-{}-{authority}", head[0]);
-    for part in parts.chunks_exact(4) {
-        let _ = write!(text, "-{}", u32::from_le_bytes(part.try_into().ok()?));
+    for part in parts.as_chunks().0 {
+        let _ = write!(text, "-{}", u32::from_le_bytes(*part));
     }
     Some(text)
 }
