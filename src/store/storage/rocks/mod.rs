@@ -80,6 +80,12 @@ impl RocksStore {
     }
 }
 
+/// Returns the error that has stopped RocksDB, such as a full disk. No flush may be requested then: RocksDB takes a second to reject each
+/// one, and recovers only when none is queued.
+fn check_writable(db: &rocksdb::DB) -> Result<(), rocksdb::Error> {
+    db.write_without_wal(rocksdb::WriteBatch::default())
+}
+
 impl StateStore for RocksStore {
     fn reader(&self) -> Arc<dyn ReadView> {
         self.now.load_full()
@@ -121,10 +127,9 @@ impl StateStore for RocksStore {
         let db = &now.at.database.db;
         let families = Family::ALL.map(|family| family.handle(db));
         failpoint!("page-flush.before", StorageError::Corrupt("told to fail"));
-        let flushed =
-            db.flush_cfs_opt(&families, &rocksdb::FlushOptions::default()).map_err(StorageError::rocks("flush the state database"));
+        let flushed = check_writable(db).and_then(|()| db.flush_cfs_opt(&families, &rocksdb::FlushOptions::default()));
         failpoint!("page-flush.after");
-        flushed
+        flushed.map_err(StorageError::rocks("flush the state database"))
     }
     fn records(&self, log: WalLog, after: WalIndex, bytes_max: usize) -> Result<Option<Vec<Bytes>>, StorageError> {
         records::read(&self.now().at, log, after, bytes_max)
@@ -158,7 +163,8 @@ impl StateStore for RocksStore {
         let action = "create a checkpoint of the state";
         // The checkpoint flushes all families first: there is no log to copy.
         let now = self.now();
-        let taken = Checkpoint::new(&now.at.database.db).and_then(|checkpoint| checkpoint.create_checkpoint_with_log_size(into, 0));
+        let db = &now.at.database.db;
+        let taken = check_writable(db).and_then(|()| Checkpoint::new(db)?.create_checkpoint_with_log_size(into, 0));
         taken.map_err(StorageError::rocks(action))
     }
     fn install(&self, from: &Path) -> Result<(), StorageError> {

@@ -104,7 +104,8 @@ fn writes_fail_and_reads_succeed_on_a_full_disk_until_it_has_space() {
             }
             // Once Coffer reaches its own limit with space left, and once another program takes the last byte during writes.
             for leave_mib in [130, 0] {
-                let some = writers.count() + 20;
+                // More than a segment of the log, so that the node tries to flush its state, in order to delete one.
+                let some = writers.count() + 300;
                 wait_until("writes are acknowledged", TIMEOUT, || writers.count() > some);
                 disk.fill(leave_mib);
                 wait_until("writes are refused", TIMEOUT, || {
