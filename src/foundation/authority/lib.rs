@@ -62,7 +62,7 @@ impl Authority {
     /// # Errors
     /// See [`AuthorityError`].
     pub fn generate_root(now: Timestamp) -> Result<Self, AuthorityError> {
-        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+        let key = generate_key_pair()?;
         let params = authority_params("Coffer root", 1, now, now.plus(ROOT_LIFE))?;
         Self::from_pem(params.self_signed(&key)?.pem(), Secret::new(key.serialize_pem()))
     }
@@ -110,7 +110,7 @@ impl Authority {
         params.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         params.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+        let key = generate_key_pair()?;
         Self::from_pem(params.signed_by(&key, &self.issuer()?)?.pem(), Secret::new(key.serialize_pem()))
     }
 
@@ -185,7 +185,12 @@ impl NodeCertificate {
 /// # Errors
 /// See [`AuthorityError`].
 pub fn generate_key() -> Result<Secret<String>, AuthorityError> {
-    Ok(Secret::new(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?.serialize_pem()))
+    Ok(Secret::new(generate_key_pair()?.serialize_pem()))
+}
+
+/// All keys use P-256. The default of `rcgen` is the slower P-384.
+fn generate_key_pair() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }
 
 /// Returns the public key of a private key, both in PEM.
