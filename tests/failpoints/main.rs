@@ -83,6 +83,12 @@ fn a_node_that_starts_with_a_wrong_clock_revokes_nothing_and_steps_down() {
 
     let node = &cluster.nodes[wrong];
     wait_until("the probe names the clock", TIMEOUT, || node.get("sys/ready", "").unwrap().1["reason"].to_string().contains("clock"));
+    let is_two_hours = |skew_ms: &Value| skew_ms.as_i64().is_some_and(|skew_ms| skew_ms.abs_diff(-7_200_000) < 10_000);
+    wait_until("the standby and the active node report the skew", TIMEOUT, || {
+        let nodes = cluster.active().get("sys/ha-status", &root).unwrap().1["data"]["nodes"].take();
+        is_two_hours(&node.get("sys/health", "").unwrap().1["clock_skew_ms"])
+            && nodes.as_array().is_some_and(|nodes| nodes.iter().any(|node| is_two_hours(&node["clock_skew_ms"])))
+    });
     wait_until("the node has led, and has stepped down", TIMEOUT * 3, || {
         let has_stepped_down = std::fs::read_to_string(node.log_path()).unwrap().contains("stepping down");
         if let Ok(active) = cluster.find_active()

@@ -62,6 +62,6 @@ impl HaApi {
             status.leader == Some(peer.id) || age.is_some_and(|age| age < CONTACT_AGE_MAX)
         });
         let releases = self.reporter.releases(live_peers).await;
-        Ok(Reply::data(health::ha_status(&status, &contacts, &releases, self.context.now())))
+        Ok(Reply::data(health::ha_status(&status, &contacts, &self.context.raft.echoes(), &releases, self.context.now())))
     }
 }

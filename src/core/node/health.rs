@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use crate::base::cluster_identity::ClusterIdentity;
 use crate::base::{NodeContext, NodeState, SealedError};
 use coffer_audit::AuditHealth;
-use coffer_raft::{PeerContacts, RaftStatus};
+use coffer_raft::{Echoes, PeerContacts, RaftStatus};
 use coffer_state_machine::ReplicationRole;
 use coffer_types::{API_VERSION, Timestamp};
 
@@ -88,10 +88,10 @@ pub struct Health {
     /// The last record of the shared history, on the active node of a replicated cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_wal: Option<u64>,
-    /// Always zero: not measured.
+    /// On standbys: the round trip to the active node.
     pub echo_duration_ms: u64,
-    /// Always zero: not measured.
-    pub clock_skew_ms: u64,
+    /// On standbys: by how much the clock of the active node is ahead.
+    pub clock_skew_ms: i64,
     /// Always zero: not measured.
     pub replication_primary_canary_age_ms: u64,
     /// Whether this node was removed from its cluster.
@@ -115,6 +115,8 @@ impl Health {
         let cluster = ClusterIdentity::of(context);
         let is_open = matches!(node_state, NodeState::Standby { .. } | NodeState::Active);
         let wal = context.store.positions().performance.wal.0;
+        let leader = context.raft.status().borrow().leader;
+        let echo = leader.and_then(|leader| context.raft.echoes().remove(&leader)).unwrap_or_default();
         Self {
             kind,
             initialized: kind != HealthKind::Uninitialized,
@@ -129,8 +131,8 @@ impl Health {
             cluster_name: cluster.as_ref().map(|cluster| cluster.name.clone()),
             cluster_id: cluster.map(|cluster| cluster.id),
             last_wal: (kind == HealthKind::Active && role != ReplicationRole::Alone && wal > 0).then_some(wal),
-            echo_duration_ms: 0,
-            clock_skew_ms: 0,
+            echo_duration_ms: millis(echo.round_trip),
+            clock_skew_ms: echo.skew_ms,
             replication_primary_canary_age_ms: 0,
             removed_from_cluster: *node_state == NodeState::Removed,
             failing_audit_devices: audit.failing.keys().cloned().collect(),
@@ -200,8 +202,14 @@ impl LeaderStatus {
     }
 }
 
-/// Response of the active node to `sys/ha-status`. Times of Raft's heartbeats are reported as echoes; clocks are not compared.
-pub fn ha_status(raft: &RaftStatus, contacts: &PeerContacts, releases: &BTreeMap<String, String>, now: Timestamp) -> Map<String, Value> {
+/// Response of the active node to `sys/ha-status`. Times of Raft's heartbeats are reported as echoes.
+pub fn ha_status(
+    raft: &RaftStatus,
+    contacts: &PeerContacts,
+    echoes: &Echoes,
+    releases: &BTreeMap<String, String>,
+    now: Timestamp,
+) -> Map<String, Value> {
     let mut peers: Vec<_> = raft.peers.iter().collect();
     peers.sort_by(|a, b| a.member.api_addr.cmp(&b.member.api_addr));
     let nodes: Vec<Value> = peers
@@ -216,7 +224,7 @@ pub fn ha_status(raft: &RaftStatus, contacts: &PeerContacts, releases: &BTreeMap
                 "active_node": raft.leader == Some(peer.id),
                 "last_echo": echoed,
                 "echo_duration_ms": contact.round_trip.map_or(0, millis),
-                "clock_skew_ms": 0,
+                "clock_skew_ms": echoes.get(&peer.id).map_or(0, |echo| -echo.skew_ms),
                 "replication_primary_canary_age_ms": 0,
                 "version": API_VERSION,
                 "upgrade_version": releases.get(&peer.member.name).map_or("", String::as_str),

@@ -3,13 +3,14 @@
 //! Raft needs no wall clock, but the layers above destroy what has expired. Each node compares for itself, so that it knows the result
 //! before it leads. Not here: the clocks of other sites (`coffer_failover`).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::network::contact::RoundTrips;
 use crate::network::transport::{RaftRpc, Transport};
@@ -24,9 +25,10 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const FIRST_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How the wall clock of a node compares with those of the voters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ClockStanding {
     /// No majority has responded since the node has started.
+    #[default]
     Unknown,
     /// A majority has the time of this node.
     Agreed,
@@ -34,6 +36,25 @@ pub enum ClockStanding {
     Disputed,
     /// A majority has another time.
     Outvoted,
+}
+
+/// The latest response of a voter to a request for its time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Echo {
+    /// Duration of the request.
+    pub round_trip: Duration,
+    /// Milliseconds by which the voter's clock is ahead of this node's.
+    pub skew_ms: i64,
+}
+
+/// The voters that have responded in the latest comparison.
+pub type Echoes = BTreeMap<NodeId, Echo>;
+
+/// The result of the comparisons so far.
+#[derive(Clone, Debug, Default)]
+pub struct ClockReport {
+    pub standing: ClockStanding,
+    pub echoes: Echoes,
 }
 
 fn agree(one: i64, other: i64) -> bool {
@@ -60,7 +81,7 @@ pub struct ClockComparison {
     pub round_trips: RoundTrips,
     /// How long a voter may take to respond.
     pub patience: Duration,
-    pub standing: watch::Sender<ClockStanding>,
+    pub report: watch::Sender<ClockReport>,
     pub transfer_target: watch::Sender<Option<NodeId>>,
 }
 
@@ -69,22 +90,24 @@ impl ClockComparison {
     pub async fn run(mut self) {
         while let Ok(status) = self.status.wait_for(|status| !status.peers.is_empty()).await.map(|status| status.clone()) {
             self.compare(&status).await;
-            let is_first = *self.standing.borrow() == ClockStanding::Unknown;
+            let is_first = self.report.borrow().standing == ClockStanding::Unknown;
             sleep(if is_first { FIRST_INTERVAL } else { INTERVAL }).await;
         }
     }
 
     async fn compare(&self, status: &RaftStatus) {
         let voters = Vec::from_iter(status.peers.iter().filter(|peer| peer.is_voter));
-        let measure = async |peer: &&Peer| Some((peer.id, if peer.id == status.id { 0 } else { self.skew_of(peer).await? }));
-        let responses = Vec::from_iter(join_all(voters.iter().map(measure)).await.into_iter().flatten());
-        let skews_ms = Vec::from_iter(responses.iter().map(|(_, skew)| *skew));
-        let Some(standing) = standing_of(&skews_ms, voters.len()) else { return };
-        let previous = self.standing.send_replace(standing);
+        let measure = async |peer: &&Peer| Some((peer.id, if peer.id == status.id { Echo::default() } else { self.echo_of(peer).await? }));
+        let echoes = Echoes::from_iter(join_all(voters.iter().map(measure)).await.into_iter().flatten());
+        let skews_ms = Vec::from_iter(echoes.values().map(|echo| echo.skew_ms));
+        let previous = self.report.borrow().standing;
+        let decided = standing_of(&skews_ms, voters.len());
+        self.report.send_replace(ClockReport { standing: decided.unwrap_or(previous), echoes: echoes.clone() });
+        let Some(standing) = decided else { return };
         if standing == ClockStanding::Outvoted {
             // A sealed node can't become active.
-            let is_fit = |(id, skew): &&(NodeId, i64)| !agree(*skew, 0) && self.round_trips.of(id.0).is_sealed() != Some(true);
-            self.transfer_target.send_replace(responses.iter().find(is_fit).map(|(id, _)| *id));
+            let is_fit = |(id, echo): &(&NodeId, &Echo)| !agree(echo.skew_ms, 0) && self.round_trips.of(id.0).is_sealed() != Some(true);
+            self.transfer_target.send_replace(echoes.iter().find(is_fit).map(|(id, _)| *id));
         } else if previous == ClockStanding::Outvoted {
             self.transfer_target.send_replace(None);
         }
@@ -102,13 +125,18 @@ impl ClockComparison {
         }
     }
 
-    /// Returns by how many milliseconds the clock of `peer` is ahead.
-    async fn skew_of(&self, peer: &Peer) -> Option<i64> {
+    async fn echo_of(&self, peer: &Peer) -> Option<Echo> {
+        let sent = Instant::now();
         let request = self.transport.call(peer.id, &peer.member, RaftRpc::Ping, Bytes::from_static(CLOCK_REQUEST));
-        match timeout(self.patience, request).await.ok()? {
-            Ok(response) => decode::<u64>(&response).ok()?.checked_signed_diff(self.clock.now().0),
-            Err(error) => is_unknown_request(&error).then_some(0),
-        }
+        let response = timeout(self.patience, request).await.ok()?;
+        let round_trip = sent.elapsed();
+        // The peer has read its clock in the middle of the round trip.
+        let own_time = self.clock.now().0.saturating_sub(u64::try_from(round_trip.as_millis() / 2).ok()?);
+        let skew_ms = match response {
+            Ok(response) => decode::<u64>(&response).ok()?.checked_signed_diff(own_time)?,
+            Err(error) => is_unknown_request(&error).then_some(0)?,
+        };
+        Some(Echo { round_trip, skew_ms })
     }
 }
 

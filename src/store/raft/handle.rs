@@ -14,6 +14,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use super::apply::adapter::StateMachine;
+use super::clocks::ClockReport;
 use super::leader::read_index::FollowerReads;
 use super::log::LogControl;
 use super::log::writer::LogCounts;
@@ -23,7 +24,7 @@ use super::network::transport::{Receiver, Transport};
 use super::proposals::{Proposals, RaftStopped};
 use super::types::{MemberInfo, Payload, Types};
 use super::{
-    ClockStanding, CommitError, Consensus, Member, MembershipError, PeerContacts, RaftStatus, StabilizationTime, StaleReadError,
+    ClockStanding, CommitError, Consensus, Echoes, Member, MembershipError, PeerContacts, RaftStatus, StabilizationTime, StaleReadError,
     membership, metrics,
 };
 use coffer_pool::run_blocking;
@@ -52,7 +53,7 @@ pub struct Raft {
     follower_reads: Arc<FollowerReads>,
     status: watch::Receiver<RaftStatus>,
     unrecovered_writes: watch::Receiver<Option<u64>>,
-    clock_standing: watch::Receiver<ClockStanding>,
+    clock_report: watch::Receiver<ClockReport>,
     stabilization_time: Arc<OnceLock<StabilizationTime>>,
     closing: Arc<AtomicBool>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
@@ -69,7 +70,7 @@ impl Raft {
         follower_reads: Arc<FollowerReads>,
         status: watch::Receiver<RaftStatus>,
         unrecovered_writes: watch::Receiver<Option<u64>>,
-        clock_standing: watch::Receiver<ClockStanding>,
+        clock_report: watch::Receiver<ClockReport>,
         stabilization_time: Arc<OnceLock<StabilizationTime>>,
         closing: Arc<AtomicBool>,
         tasks: Vec<JoinHandle<()>>,
@@ -87,7 +88,7 @@ impl Raft {
             follower_reads,
             status,
             unrecovered_writes,
-            clock_standing,
+            clock_report,
             stabilization_time,
             closing,
             tasks: Mutex::new(tasks),
@@ -234,7 +235,11 @@ impl Consensus for Raft {
     }
 
     fn clock_standing(&self) -> ClockStanding {
-        *self.clock_standing.borrow()
+        self.clock_report.borrow().standing
+    }
+
+    fn echoes(&self) -> Echoes {
+        self.clock_report.borrow().echoes.clone()
     }
 
     fn set_sealed(&self, is_sealed: bool) {

@@ -35,7 +35,7 @@ use async_trait::async_trait;
 use tokio::sync::watch;
 
 pub use apply::adapter::last_applied;
-pub use clocks::ClockStanding;
+pub use clocks::{ClockStanding, Echo, Echoes};
 pub use fatal::install_panic_abort;
 #[cfg(feature = "sim")]
 pub use fatal::simulated;
@@ -212,6 +212,10 @@ pub trait Consensus: Send + Sync + 'static {
     /// Returns how the wall clock of this node compared with those of the voters, when a majority last responded.
     fn clock_standing(&self) -> ClockStanding {
         ClockStanding::Agreed
+    }
+    /// Returns the latest comparison of this node's wall clock with that of each voter that responds.
+    fn echoes(&self) -> Echoes {
+        Echoes::new()
     }
     /// Reports to the leader whether this node is sealed, and so can't become active.
     fn set_sealed(&self, is_sealed: bool) {

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::apply::adapter::{StateMachine, stored_state};
 use super::apply::compaction::Compaction;
 use super::apply::snapshot::SnapshotStore;
-use super::clocks::{ClockComparison, ClockStanding};
+use super::clocks::{ClockComparison, ClockReport};
 use super::config::{config, heartbeat_timeout};
 use super::handle::Raft;
 use super::leader::fast_election::{FastElection, campaign_until_led};
@@ -298,14 +298,14 @@ pub async fn start(
     );
     let (member, api_hosts, folder) = (options.member.clone(), options.api_hosts.clone(), options.folder.clone());
     let guard = tokio::spawn(release_gate.clone().raise_guard(options.disk.clone(), folder.clone(), last_applied.clone()));
-    let (standing, clock_standing) = watch::channel(ClockStanding::Unknown);
+    let (report, clock_report) = watch::channel(ClockReport::default());
     let clocks = ClockComparison {
         clock: options.clock.clone(),
         transport: transport.clone(),
         status: status.clone(),
         round_trips: round_trips.clone(),
         patience: stall,
-        standing,
+        report,
         transfer_target: transfer_target.clone(),
     };
     let compaction = Compaction { raft: raft.clone(), store: store.clone(), log: log_control.clone(), options };
@@ -345,7 +345,7 @@ pub async fn start(
         follower_reads,
         status,
         unrecovered_writes,
-        clock_standing,
+        clock_report,
         stabilization_time,
         closing,
         tasks,

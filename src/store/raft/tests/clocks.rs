@@ -35,6 +35,8 @@ async fn a_leader_with_a_wrong_clock_names_a_successor_and_doubts_its_time_witho
     let mut group = Group::of_three(StateLocation::Memory, first_node_is_ahead).await;
     wait_for_standing(&group.nodes[0], ClockStanding::Outvoted).await;
     wait_for_standing(&group.nodes[1], ClockStanding::Agreed).await;
+    let skew_ms = group.nodes[0].raft().echoes()[&NodeId(2)].skew_ms;
+    assert!(skew_ms.abs_diff(-7_200_000) < 10_000, "{skew_ms}");
     wait_until(&group.nodes[0], |status| !status.is_leader || status.transfer_target.is_some()).await;
 
     group.stop(2).await;
