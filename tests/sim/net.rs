@@ -117,6 +117,8 @@ struct Inner {
     busy_until: BTreeMap<(usize, usize), Duration>,
     /// Lines that are thinner than their locations for a while: bytes per second, by cluster.
     rate_limits: BTreeMap<usize, u64>,
+    /// Additional delay on the lines of each cluster.
+    stalls: BTreeMap<usize, Duration>,
     /// Clusters whose uplinks drop large packets.
     small_uplinks: BTreeSet<usize>,
     lost: Vec<oneshot::Sender<(Duration, Reply)>>,
@@ -139,6 +141,7 @@ impl Net {
             balanced: BTreeMap::new(),
             busy_until: BTreeMap::new(),
             rate_limits: BTreeMap::new(),
+            stalls: BTreeMap::new(),
             small_uplinks: BTreeSet::new(),
             lost: Vec::new(),
         })))
@@ -233,6 +236,11 @@ impl Net {
         limits.extend(rate.map(|rate| (cluster, rate)));
     }
 
+    /// Delays each message between `cluster` and another one.
+    pub fn stall(&self, cluster: usize, delay: Duration) {
+        self.inner().stalls.insert(cluster, delay);
+    }
+
     /// Makes the uplink of `cluster` drop large packets, or pass them again.
     pub fn drop_large_packets(&self, cluster: usize, is_on: bool) {
         let uplinks = &mut self.inner().small_uplinks;
@@ -286,7 +294,7 @@ impl Net {
     fn draw(&self, from: HostId, to: HostId, what: &'static str, can_send: bool) -> MessageFate {
         let mut inner = self.inner();
         let listens = inner.inboxes.contains_key(&to);
-        let Inner { conditions, rng, links, powered_off, busy_until, .. } = &mut *inner;
+        let Inner { conditions, rng, links, powered_off, busy_until, stalls, .. } = &mut *inner;
         let line = conditions.line(from, to);
         // Within a site, a router reports a machine that is off.
         let is_silent = line.is_some() && powered_off.contains(&to);
@@ -294,7 +302,8 @@ impl Net {
         let link = links.entry((from, to)).or_default();
         link.messages += 1;
         let delay = conditions.delay(rng, from, to);
-        let at = now() + queue.min(QUEUE_MAX) + delay;
+        let stall: Duration = line.iter().flat_map(|(from, to)| [from, to]).filter_map(|cluster| stalls.get(cluster)).sum();
+        let at = now() + queue.min(QUEUE_MAX) + stall + delay;
         let is_rejected = link.is_firewalled && !SERVER_MESSAGES.contains(&what);
         let fate = if !can_send || link.is_cut || is_silent {
             MessageFate::Lost

@@ -278,6 +278,8 @@ impl Testbed for SimulatedSites {
                 PartialFault::SlowDisk(delay) => {
                     self.world.slot(host).disk.set_faults(|faults| faults.sync_delay = if is_on { delay } else { Duration::ZERO });
                 }
+                PartialFault::FullDisk => self.world.slot(host).disk.set_faults(|faults| faults.is_full = is_on),
+                PartialFault::Stall(delay) => net.stall(site, if is_on { delay } else { Duration::ZERO }),
                 PartialFault::ThinLine(rate) => net.limit_rate(site, is_on.then_some(rate)),
                 PartialFault::OneWay(other) => plan.all_of(other).into_iter().for_each(|to| net.set_firewalled(host, to, is_on)),
                 PartialFault::ClockJump(seconds) => {

@@ -8,6 +8,10 @@ use std::time::Duration;
 pub enum PartialFault {
     /// Each sync takes this long.
     SlowDisk(Duration),
+    /// The site's data disks have no free space.
+    FullDisk,
+    /// Each message between the site and another one is delayed by this time.
+    Stall(Duration),
     /// The site's line has this many bytes per second.
     ThinLine(u64),
     /// The site with this number rejects the site's calls, but can call it.

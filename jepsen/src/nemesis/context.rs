@@ -147,6 +147,6 @@ impl Context {
         let node = self.world.node(name).ok_or_else(|| format!("there is no node {name}"))?;
         let cluster = self.cluster(&node.cluster)?;
         node.start()?;
-        node.unseal(|| cluster.keys(), Duration::from_secs(60))
+        node.unseal(|| cluster.all_keys(), Duration::from_secs(60))
     }
 }

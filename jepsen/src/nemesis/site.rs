@@ -68,7 +68,6 @@ impl SiteFault {
         let site = world.clusters.iter().take_while(|site| site.name != cluster).count();
         let others = Vec::from_iter((0..world.clusters.len()).filter(|other| *other != site));
         let other = *Rng::new(dice).pick(&others).ok_or("there is no other site")?;
-        let both_ways = |rule: &Rule| world.lines(rule, |from, to| from == site || to == site);
         let mut what = Value::list(nodes.iter().map(|node| node.name.as_str()));
         let rules = match self {
             Self::SlowDisk => {
@@ -81,10 +80,9 @@ impl SiteFault {
             }
             Self::LargePackets => network_rules(world, site, PartialFault::LargePackets),
             Self::Stall => {
-                let rule = Rule::distance(STALL * 2);
-                [both_ways(&rule), with_clients(&nodes, &rule)].concat()
+                [network_rules(world, site, PartialFault::Stall(STALL)), with_clients(&nodes, &Rule::distance(STALL * 2))].concat()
             }
-            Self::Isolate => both_ways(&Rule::cut()),
+            Self::Isolate => world.lines(&Rule::cut(), |from, to| from == site || to == site),
         };
         let number = context.network.install(rules);
         if self == Self::ThinLine {
@@ -100,9 +98,11 @@ impl SiteFault {
 /// Returns the rules of a partial fault of the site with this number.
 pub fn network_rules(world: &World, site: usize, fault: PartialFault) -> Vec<(Pair, Rule)> {
     let open = Rule::default();
+    let both_ways = |rule: &Rule| world.lines(rule, |from, to| from == site || to == site);
     match fault {
-        PartialFault::SlowDisk(_) | PartialFault::ClockJump(_) => Vec::new(),
-        PartialFault::ThinLine(rate) => world.lines(&Rule { rate, ..open }, |from, to| from == site || to == site),
+        PartialFault::SlowDisk(_) | PartialFault::FullDisk | PartialFault::ClockJump(_) => Vec::new(),
+        PartialFault::Stall(delay) => both_ways(&Rule::distance(delay * 2)),
+        PartialFault::ThinLine(rate) => both_ways(&Rule { rate, ..open }),
         PartialFault::OneWay(other) => {
             let port = world.balancers.get(other).map_or(PORT + 1, |balancer| balancer.address.port());
             world.line(site, other, &Rule { blocked_port: Some(port), ..open })

@@ -26,8 +26,18 @@ const CLEANUP_TIMEOUT: Duration = Duration::from_secs(300);
 struct Application {
     login: Request,
     token: String,
+    accessor: String,
     token_expiry: Duration,
     lease: Option<Lease>,
+}
+
+/// A way to take a token away.
+#[derive(Clone, Copy, Debug)]
+enum Removal {
+    ByItself,
+    ByToken,
+    ByAccessor,
+    AsOrphan,
 }
 
 struct Lease {
@@ -72,14 +82,22 @@ impl Sites {
         if rng.chance(0.5) {
             return None;
         }
-        self.revoke_application(self.pick_for_application(rng)?, app).await
+        let site = self.pick_for_application(rng)?;
+        let removal = *rng.choose(&[Removal::ByItself, Removal::ByToken, Removal::ByAccessor, Removal::AsOrphan]);
+        self.revoke_application(site, app, removal).await
     }
 
     /// Revokes the token at `site`, and checks that all sites reject it in time.
-    async fn revoke_application(&self, site: usize, mut app: Application) -> Option<()> {
+    async fn revoke_application(&self, site: usize, mut app: Application, removal: Removal) -> Option<()> {
         app.token_expiry = Duration::ZERO;
         self.record_promise(&app);
-        self.send_as(site, &app, "PUT", "auth/token/revoke-self", json!({})).await.is_ok().then_some(())?;
+        let response = match removal {
+            Removal::ByItself => self.send_as(site, &app, "PUT", "auth/token/revoke-self", json!({})).await,
+            Removal::ByToken => self.post(site, "auth/token/revoke", json!({ "token": app.token })).await,
+            Removal::ByAccessor => self.post(site, "auth/token/revoke-accessor", json!({ "accessor": app.accessor })).await,
+            Removal::AsOrphan => self.post(site, "auth/token/revoke-orphan", json!({ "token": app.token })).await,
+        };
+        response.is_ok().then_some(())?;
         if self.script.has_time_faults {
             self.send_late_duplicates(&app).await;
         }
@@ -122,7 +140,8 @@ impl Sites {
             self.violate_if_strict("4: a single-use secret ID logs in once", format!("sites {sites:?}"));
         }
         let (login, response) = logins.into_iter().zip(responses).find(|(_, response)| response.is_portable())?;
-        Some(Application { login, token: text(&response.body["auth"]["client_token"]), token_expiry, lease: None })
+        let [token, accessor] = ["client_token", "accessor"].map(|field| text(&response.body["auth"][field]));
+        Some(Application { login, token, accessor, token_expiry, lease: None })
     }
 
     async fn send_as(&self, site: usize, app: &Application, method: &str, path: &str, body: Value) -> Response {
@@ -196,7 +215,7 @@ impl Sites {
         {
             self.use_lease(site, &mut abandoned).await;
             self.set_isolated(site, true);
-            self.revoke_application(primary, revoked).await;
+            self.revoke_application(primary, revoked, Removal::ByItself).await;
             self.stop(site).await;
         }
         let left = || {

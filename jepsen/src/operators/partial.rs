@@ -15,6 +15,11 @@ const ATTEMPT_INTERVAL: Duration = Duration::from_millis(250);
 const CLOCK_JUMP_SECONDS: i64 = 7200;
 const BACKLOG_SECRETS: u64 = 24;
 const BACKLOG_SECRET_BYTES: usize = 32 << 10;
+const STALLS_MS: [u64; 4] = [150, 400, 1500, 6000];
+
+fn draw_clock_jump(rng: &mut Rng) -> PartialFault {
+    PartialFault::ClockJump(*rng.choose(&[CLOCK_JUMP_SECONDS, -CLOCK_JUMP_SECONDS]))
+}
 
 impl Sites {
     pub async fn lose_ready_primary(self: &Arc<Self>, rng: &mut Rng) -> Option<()> {
@@ -43,7 +48,7 @@ impl Sites {
     pub async fn jump_clock(&self, rng: &mut Rng) -> Option<()> {
         self.heal().await?;
         let site = self.pick(rng, |_| true)?;
-        let fault = PartialFault::ClockJump(*rng.choose(&[CLOCK_JUMP_SECONDS, -CLOCK_JUMP_SECONDS]));
+        let fault = draw_clock_jump(rng);
         self.testbed.trace(format_args!("site {site} has {fault:?}"));
         self.set_intact(site, false);
         self.testbed.set_partial_fault(site, fault, true);
@@ -55,12 +60,16 @@ impl Sites {
 
     fn draw_partial_fault(&self, rng: &mut Rng) -> Option<(usize, PartialFault)> {
         let site = self.pick(rng, |_| true)?;
-        let faults = [
+        let mut faults = vec![
             PartialFault::SlowDisk(Duration::from_millis(rng.between(50, 1200))),
             PartialFault::ThinLine(*rng.choose(&[32_000, 62_500, 250_000])),
             PartialFault::OneWay(self.pick(rng, |other| other != site)?),
             PartialFault::LargePackets,
         ];
+        if self.script.has_time_faults {
+            let stall = Duration::from_millis(*rng.choose(&STALLS_MS));
+            faults.extend([PartialFault::FullDisk, PartialFault::Stall(stall), draw_clock_jump(rng)]);
+        }
         Some((site, *rng.choose(&faults)))
     }
 

@@ -240,7 +240,7 @@ impl Script {
             let mut script = Self { seed, has_time_faults, ..Self::of(first + seed % (FIRST_CONTESTED_SEED - FIRST_UNATTENDED_SEED)) };
             script.steps.truncate(PARTIAL_STEPS);
             for step in &mut script.steps {
-                step.action = if has_time_faults && step.number % 3 != 2 { Action::JumpClock } else { Action::LoseReadyPrimary };
+                step.action = if has_time_faults && step.number % 3 == 0 { Action::JumpClock } else { Action::LoseReadyPrimary };
             }
             return script;
         }

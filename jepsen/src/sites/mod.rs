@@ -270,6 +270,10 @@ impl Testbed for RealSites {
             match (&*node.preload(), fault) {
                 (Some(preload), PartialFault::SlowDisk(delay)) => preload.delay_syncs(if is_on { delay } else { Duration::ZERO }),
                 (Some(preload), PartialFault::ClockJump(seconds)) => preload.shift_wall_clock(if is_on { seconds } else { 0 }),
+                (_, PartialFault::FullDisk) if is_on => {
+                    self.change(|| disk::fill(&node.data)).unwrap_or_else(|why| self.trace(format_args!("{why}")));
+                }
+                (_, PartialFault::FullDisk) => disk::empty(&node.data),
                 _ => {}
             }
         }
@@ -297,12 +301,9 @@ impl Testbed for RealSites {
 
     async fn impair_disks(&self, site: usize, fault: DiskFault, duration: Duration) {
         assert_eq!(fault, DiskFault::Full);
-        let nodes = &self.cluster(site).nodes;
-        if let Err(why) = self.change(|| nodes.iter().try_for_each(|node| disk::fill(&node.data))) {
-            self.trace(format_args!("{why}"));
-        }
+        self.set_partial_fault(site, PartialFault::FullDisk, true);
         sleep(duration).await;
-        nodes.iter().for_each(|node| disk::empty(&node.data));
+        self.set_partial_fault(site, PartialFault::FullDisk, false);
     }
 
     fn copy_disks(&self, site: usize) -> Result<(), String> {

@@ -8,7 +8,9 @@ use crate::client::http::{Connection, Failure, Reply, Request};
 use crate::client::outcome::Outcome;
 use crate::core::{Kind, Op, Process, Rng, Value};
 use crate::world::node::Node;
+use crate::world::proxy;
 
+use super::Workload;
 use super::context::WorkloadContext;
 
 /// A client, on a thread in the clients' network.
@@ -22,6 +24,7 @@ pub struct Actor<'s> {
     /// Random generator of this actor.
     pub rng: Rng,
     workload: &'static str,
+    has_proxy: bool,
     process: u64,
     node: &'s Node,
     connection: Connection,
@@ -30,9 +33,10 @@ pub struct Actor<'s> {
 
 impl<'s> Actor<'s> {
     /// Creates an actor that sends requests to `node`, with a token that has all permissions in its cluster.
-    pub fn new(ctx: &'s WorkloadContext, workload: &'static str, slot: usize, node: &'s Node, rng: Rng) -> Self {
-        let (process, connection) = (ctx.process(), Connection::new(ctx.address_for(node)));
-        Self { ctx, slot, steps: 0, rng, workload, process, node, connection, counts: (0, 0) }
+    pub fn new(ctx: &'s WorkloadContext, workload: &dyn Workload, slot: usize, node: &'s Node, rng: Rng) -> Self {
+        let has_proxy = ctx.has_proxies() && !workload.observes_sites();
+        let (process, connection) = (ctx.process(), connect(ctx, node, has_proxy));
+        Self { ctx, slot, steps: 0, rng, workload: workload.name(), has_proxy, process, node, connection, counts: (0, 0) }
     }
 
     /// The node that receives the requests.
@@ -54,7 +58,7 @@ impl<'s> Actor<'s> {
     pub fn move_to(&mut self, node: &'s Node) {
         if node.name != self.node.name {
             self.node = node;
-            self.connection = Connection::new(self.ctx.address_for(node));
+            self.connection = connect(self.ctx, node, self.has_proxy);
         }
     }
 
@@ -169,7 +173,7 @@ impl<'s> Actor<'s> {
         self.record(with_headers(op, outcome.reply()));
         if kind == Kind::Info {
             self.process = self.ctx.process();
-            self.connection = Connection::new(self.ctx.address_for(self.node));
+            self.connection = connect(self.ctx, self.node, self.has_proxy);
         }
         kind
     }
@@ -177,6 +181,10 @@ impl<'s> Actor<'s> {
     fn record(&self, op: Op) -> Op {
         self.ctx.recorder.record(op).expect("the disk takes the history")
     }
+}
+
+fn connect(ctx: &WorkloadContext, node: &Node, has_proxy: bool) -> Connection {
+    Connection::new(if has_proxy { proxy::address(&ctx.world, &node.cluster) } else { node.address })
 }
 
 /// Makes a secondary confirm a read with its primary.

@@ -84,8 +84,8 @@ impl Workload for Applications {
         NAME
     }
 
-    fn supports(&self, is_protected: bool) -> bool {
-        is_protected
+    fn needs_protection(&self) -> bool {
+        true
     }
 
     fn set_up(&self, ctx: &WorkloadContext) -> Result<(), String> {

@@ -36,6 +36,10 @@ impl Workload for Canary {
         "canary"
     }
 
+    fn observes_sites(&self) -> bool {
+        true
+    }
+
     fn requires_durability(&self) -> bool {
         false
     }

@@ -1,12 +1,10 @@
 //! Context of all workloads.
 
-use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use crate::core::Recorder;
-use crate::world::node::Node;
 use crate::world::process::Process;
 use crate::world::{World, proxy};
 
@@ -65,11 +63,6 @@ impl WorkloadContext {
     /// Returns the guard that a process holds during a step.
     pub fn clients(&self) -> RwLockReadGuard<'_, Clients> {
         self.clients.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Returns the address for the requests of an actor of `node`.
-    pub fn address_for(&self, node: &Node) -> SocketAddr {
-        if self.has_proxies() { proxy::address(&self.world, &node.cluster) } else { node.address }
     }
 
     /// Returns a new process number.

@@ -1,4 +1,4 @@
-//! Tokens and cubbyholes of one cluster: the other cluster rejects them, while their own accepts them.
+//! Local tokens of one cluster: the other clusters reject them, while their own accepts them.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -13,7 +13,10 @@ use crate::world::node::Node;
 use crate::world::topo::Part;
 
 use super::actor::Actor;
+use super::context::WorkloadContext;
 use super::{Workload, decided};
+
+const PASSWORD: &str = "changeme";
 
 /// The workload.
 #[derive(Default)]
@@ -27,9 +30,8 @@ impl Workload for Crossing {
         "crossing"
     }
 
-    /// Portable tokens cross on purpose.
-    fn supports(&self, is_protected: bool) -> bool {
-        !is_protected
+    fn observes_sites(&self) -> bool {
+        true
     }
 
     fn requires_durability(&self) -> bool {
@@ -38,6 +40,11 @@ impl Workload for Crossing {
 
     fn needs(&self) -> Option<Part> {
         Some(Part::Secondary)
+    }
+
+    fn set_up(&self, ctx: &WorkloadContext) -> Result<(), String> {
+        let user = json!({ "password": PASSWORD, "token_ttl": "24h", "token_scope": "local" });
+        ctx.world.first().must("auth/userpass/users/crossing", &user).map(drop)
     }
 
     /// Attempts are recorded as observations, which the checker counts.
@@ -83,8 +90,14 @@ impl Crossing {
     fn create(&self, actor: &mut Actor<'_>) {
         let name = format!("x{}-{}", actor.slot, actor.steps);
         let home = actor.node().cluster.clone();
-        let body = json!({"ttl": "24h", "policies": ["default"], "no_parent": true});
-        let Ok(reply) = actor.ask(Request::new("POST", "auth/token/create").with_body(body)) else { return };
+        // In a protected set, a token that a portable one creates is portable too.
+        let response = if actor.ctx.is_protected {
+            actor.ask_bare(&Request::new("POST", "auth/userpass/login/crossing").with_body(json!({ "password": PASSWORD })))
+        } else {
+            let body = json!({"ttl": "24h", "policies": ["default"], "no_parent": true});
+            actor.ask(Request::new("POST", "auth/token/create").with_body(body))
+        };
+        let Ok(reply) = response else { return };
         let Some(token) = reply.body["auth"]["client_token"].as_str() else { return };
         self.tokens.lock().unwrap_or_else(PoisonError::into_inner).insert(name, (home, token.to_owned()));
     }

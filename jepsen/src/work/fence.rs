@@ -32,9 +32,8 @@ impl Workload for Fence {
         "fence"
     }
 
-    /// A proxy would hide which site has acknowledged a write.
-    fn supports(&self, is_protected: bool) -> bool {
-        !is_protected
+    fn observes_sites(&self) -> bool {
+        true
     }
 
     fn requires_durability(&self) -> bool {

@@ -35,10 +35,6 @@ impl Workload for Ledger {
         "ledger"
     }
 
-    fn supports(&self, is_protected: bool) -> bool {
-        !is_protected
-    }
-
     fn requires_durability(&self) -> bool {
         false
     }

@@ -50,9 +50,14 @@ pub trait Workload: Send + Sync {
         None
     }
 
-    /// Reports whether the workload runs in a set with or without `--protect`. With it, any site may be the primary.
-    fn supports(&self, _is_protected: bool) -> bool {
-        true
+    /// Reports whether the workload needs `--protect`.
+    fn needs_protection(&self) -> bool {
+        false
+    }
+
+    /// Reports whether the checker must know which site has responded. A proxy would hide that, so the workload uses none.
+    fn observes_sites(&self) -> bool {
+        false
     }
 
     /// Reports whether the checker requires every acknowledged write. Faults that [discard

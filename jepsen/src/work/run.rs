@@ -311,7 +311,7 @@ impl Performance<'_> {
         let rng = self.rng.fork(&format!("{} {slot}", workload.name()));
         let mut pace = rng.fork("pace");
         enter(ctx);
-        let mut actor = Actor::new(ctx, workload.name(), slot, self.seat(workload, slot), rng);
+        let mut actor = Actor::new(ctx, workload, slot, self.seat(workload, slot), rng);
         let mut due = course.begin + Duration::from_secs_f64(pace.exponential(gap));
         while !course.is_over.load(Ordering::Relaxed) {
             std::thread::sleep(due.saturating_duration_since(Instant::now()).min(Duration::from_millis(200)));
@@ -344,7 +344,7 @@ impl Performance<'_> {
                     let nodes: BTreeMap<&str, &Node> = seats.map(|node| (node.name.as_str(), node)).collect();
                     for (slot, node) in nodes.into_values().enumerate() {
                         let rng = rng.fork(&format!("{} {when} {slot}", workload.name()));
-                        workload.finish(&mut Actor::new(ctx, workload.name(), slot, node, rng));
+                        workload.finish(&mut Actor::new(ctx, workload.as_ref(), slot, node, rng));
                     }
                 }
             });

@@ -11,8 +11,8 @@ use crate::check::Verdict;
 use crate::client::http::{Failure, Request};
 use crate::client::outcome::{Outcome, usual_refusal};
 use crate::core::{History, Kind, Value};
-use crate::world::World;
 use crate::world::node::Node;
+use crate::world::{World, protection};
 
 use super::Workload;
 use super::actor::Actor;
@@ -29,9 +29,8 @@ impl Workload for Seal {
         "seal"
     }
 
-    /// Only the primary can rekey.
-    fn supports(&self, is_protected: bool) -> bool {
-        !is_protected
+    fn observes_sites(&self) -> bool {
+        true
     }
 
     /// Keys change rarely.
@@ -47,8 +46,9 @@ impl Workload for Seal {
     fn step(&self, actor: &mut Actor<'_>) {
         match actor.rng.below(4) {
             0 => self.rekey(actor),
-            1 | 2 => rotate(actor),
-            _ => reopen(actor),
+            // A sealed node would be a fault that `lose-primary` doesn't wait for.
+            3 if !actor.ctx.is_protected => reopen(actor),
+            _ => rotate(actor),
         }
         // Keys change rarely here too.
         std::thread::sleep(std::time::Duration::from_millis(actor.rng.between(300, 1500)));
@@ -106,7 +106,8 @@ impl Workload for Seal {
 impl Seal {
     /// Creates new shares for the same root key. If the outcome is unknown, both sets are tried from then on.
     fn rekey(&self, actor: &mut Actor<'_>) {
-        let Some(cluster) = actor.ctx.world.cluster(&actor.node().cluster) else { return };
+        let world = &actor.ctx.world;
+        let cluster = protection::primary(world).unwrap_or(world.first());
         let keys = cluster.keys();
         let begun = actor.begin("rekey", Value::Nil);
         let (outcome, fresh) = match cluster.active() {
@@ -115,10 +116,12 @@ impl Seal {
         };
         match (&outcome, fresh.is_empty()) {
             (Outcome::Ok(_), false) => {
-                cluster.change(|secrets| secrets.keys = fresh);
+                world.clusters.iter().for_each(|site| site.change(|secrets| secrets.replace_keys(&fresh)));
                 *self.old.lock().unwrap_or_else(PoisonError::into_inner) = keys;
             }
-            (Outcome::Info(..), false) => cluster.change(|secrets| secrets.keys.extend(fresh)),
+            (Outcome::Info(..), false) => {
+                world.clusters.iter().for_each(|site| site.change(|secrets| secrets.keys.extend_from_slice(&fresh)))
+            }
             _ => {}
         }
         actor.end(&begun, &outcome, |_| Ok(Value::Nil));
@@ -177,6 +180,6 @@ fn reopen(actor: &mut Actor<'_>) {
     let Some(cluster) = actor.ctx.world.cluster(&actor.node().cluster) else { return };
     let Some(node) = cluster.active() else { return };
     let sealed = node.put("sys/seal", &cluster.token(), json!({})).map(|reply| u32::from(reply.status));
-    let opened = node.unseal(|| cluster.keys(), std::time::Duration::from_secs(20)).is_ok();
+    let opened = node.unseal(|| cluster.all_keys(), std::time::Duration::from_secs(20)).is_ok();
     actor.note("reopen", Value::map([("sealed", Value::from(sealed)), ("opened", opened.into())]));
 }

@@ -36,17 +36,14 @@ pub fn check_protection(workloads: &[Box<dyn Workload>], topology: &Topology, pl
     if is_protected && (secondaries < 2 || topology.has(Part::DrSecondary)) {
         return Err("--protect needs two secondaries, and no DR secondary: --topo P3+S3+S3".to_owned());
     }
-    let unsuitable_workload = workloads.iter().find(|workload| !workload.supports(is_protected)).map(|workload| workload.name());
+    let unsuitable_workload =
+        workloads.iter().find(|workload| workload.needs_protection() && !is_protected).map(|workload| workload.name());
     let is_unsuitable =
         |fault: &&Fault| if is_protected { fault.is_across() } else { matches!(fault, Fault::LosePrimary | Fault::Switchover) };
     match unsuitable_workload.or_else(|| plan.faults().find(is_unsuitable).map(Fault::kind)) {
         None => Ok(()),
         Some(name) if is_protected => {
-            let names = Vec::from_iter(all().iter().filter(|workload| workload.supports(true)).map(|workload| workload.name()));
-            Err(format!(
-                "`{name}` needs fixed roles, but with --protect the sites elect their primary. Its workloads: {}",
-                names.join(", ")
-            ))
+            Err(format!("`{name}` needs fixed roles, but with --protect the sites elect their primary: use switchover or lose-primary"))
         }
         Some(name) => Err(format!("`{name}` needs --topo P3+S3+S3 --protect")),
     }
@@ -71,7 +68,7 @@ mod tests {
             ("register", "P1+S1+S1", "lose-primary", false, "`lose-primary` needs --topo"),
             ("register", "P3+S3", "kill", true, "two secondaries"),
             ("register", "P1+S1+S1", "role", true, "`role` needs fixed roles"),
-            ("fence", "P1+S1+S1", "kill", true, "Its workloads: register, set, append, uses"),
+            ("fence", "P1+S1+S1", "lose-primary", true, ""),
         ] {
             let demand = Demand { kinds: vec![fault.to_owned()], topology: topology.parse().unwrap(), seconds: 1, hands: 1 };
             let plan = Plan::new(&demand, &Rng::new(1)).unwrap();

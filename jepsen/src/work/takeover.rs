@@ -48,10 +48,6 @@ impl Workload for Takeover {
         "takeover"
     }
 
-    fn supports(&self, is_protected: bool) -> bool {
-        !is_protected
-    }
-
     fn requires_durability(&self) -> bool {
         false
     }

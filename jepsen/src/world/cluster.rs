@@ -19,10 +19,20 @@ pub const LONG: Duration = Duration::from_secs(90);
 pub struct Secrets {
     /// Unseal keys, as many as the threshold.
     pub keys: Vec<String>,
+    /// Keys that rekeys have replaced, the latest first. A node that has missed a rekey needs them.
+    former_keys: Vec<String>,
     /// A token with all permissions.
     pub token: String,
     /// A batch token for operations of a DR secondary.
     pub dr_operation_token: String,
+}
+
+impl Secrets {
+    /// Records the keys of an acknowledged rekey.
+    pub fn replace_keys(&mut self, keys: &[String]) {
+        let replaced = std::mem::replace(&mut self.keys, keys.to_vec());
+        self.former_keys.splice(..0, replaced);
+    }
 }
 
 /// A cluster under test.
@@ -50,6 +60,12 @@ impl Cluster {
     /// Returns the unseal keys.
     pub fn keys(&self) -> Vec<String> {
         self.secrets.read().unwrap_or_else(PoisonError::into_inner).keys.clone()
+    }
+
+    /// Returns the unseal keys, followed by the former ones.
+    pub fn all_keys(&self) -> Vec<String> {
+        let Secrets { keys, former_keys, .. } = self.secrets();
+        [keys, former_keys].concat()
     }
 
     /// Returns all credentials.
@@ -86,7 +102,7 @@ impl Cluster {
     /// # Errors
     /// If one is not unsealed within `limit`.
     pub fn open(&self, limit: Duration) -> Result<(), String> {
-        self.nodes.iter().try_for_each(|node| node.unseal(|| self.keys(), limit))
+        self.nodes.iter().try_for_each(|node| node.unseal(|| self.all_keys(), limit))
     }
 
     /// Resumes, starts and unseals all nodes. Waits until one of them is active and the others are standbys.
