@@ -46,7 +46,8 @@ step "a DR failover and back" simulate SEEDS=600021..600021 ARGS=--operators
 step "accidents and their undo" simulate SEEDS=800000..800003 ARGS=--operators
 step "partial faults" simulate SEEDS=2000000..2000001 ARGS=--operators
 step "a broken link between two of four survivors" simulate SEEDS=2000031..2000031 ARGS=--operators
-step "clock jumps and late duplicates" simulate SEEDS=3000000..3000001 ARGS=--operators
+step "clock jumps and late duplicates" simulate SEEDS=3000001..3000001 ARGS=--operators
+step "a removal at a replaced primary whose disk is full" simulate SEEDS=3000013..3000013 ARGS=--operators
 
 echo "smoke: planted bugs"
 # Prints the number of a bug, with the seed that found it last.

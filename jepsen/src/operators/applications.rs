@@ -73,6 +73,9 @@ impl Sites {
 
     /// Logs in, works for a while, and then revokes its token or abandons it.
     async fn run_application(&self, rng: &mut Rng) -> Option<()> {
+        if self.script.has_time_faults {
+            self.destroy_secret_id([self.pick_for_application(rng)?, self.pick_for_application(rng)?]).await;
+        }
         let mut app = self.start_application([self.pick_for_application(rng)?, self.pick_for_application(rng)?]).await?;
         for _ in 0..rng.between(2, 12) {
             self.use_lease(self.pick_for_application(rng)?, &mut app).await;
@@ -123,6 +126,18 @@ impl Sites {
                 self.violate("4: the primary commits no request of a revoked token", format!("a renewal at site {site}"));
             }
         }
+    }
+
+    /// Creates a secret ID at one site, and destroys it at another, which may lack it.
+    async fn destroy_secret_id(&self, [creator, destroyer]: [usize; 2]) -> Option<()> {
+        let response = self.post(creator, "auth/approle/role/app/secret-id", json!({})).await;
+        let secret_id = response.body["data"].get("secret_id")?;
+        self.post(destroyer, "auth/approle/role/app/secret-id/destroy", json!({ "secret_id": secret_id })).await.is_ok().then_some(())?;
+        let login = Request::new("POST", "auth/approle/login", "", json!({ "role_id": "app", "secret_id": secret_id }));
+        if self.testbed.send(creator, login).await.is_ok() {
+            self.violate("4: a destroyed secret ID logs in nowhere", format!("destroyed at site {destroyer}, used at site {creator}"));
+        }
+        Some(())
     }
 
     /// Sends one single-use secret ID to two sites at once.

@@ -27,6 +27,7 @@ mod leadership;
 mod limits;
 mod namespaces;
 mod pages;
+mod removals;
 mod secondary;
 mod standby;
 mod tenants;

@@ -23,7 +23,7 @@ pub use updates::{Servers, UpdateReport, check_updates};
 const ORDER: [Operation; 5] = [Operation::Update, Operation::Patch, Operation::Read, Operation::List, Operation::Delete];
 
 /// Returns a path that `pattern` matches.
-fn example_path(pattern: &str) -> String {
+pub fn example_path(pattern: &str) -> String {
     let part = |part: &str| match part.as_bytes().first() {
         Some(b':') => "x1".to_owned(),
         Some(b'*') => "x1/x2".to_owned(),

@@ -73,6 +73,12 @@ impl<H, X: Copy> EndpointOf<H, X> {
         self.route.revocation = Some(target);
         self
     }
+    /// Sets [`Route::is_removal`].
+    #[must_use]
+    pub const fn removal(mut self) -> Self {
+        self.route.is_removal = true;
+        self
+    }
     /// Sets [`Route::rotation`].
     #[must_use]
     pub const fn rotates(mut self, credential: Rotation) -> Self {

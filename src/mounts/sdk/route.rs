@@ -109,6 +109,8 @@ pub struct Route {
     pub catch_up: CatchUp,
     /// The target, if the endpoint revokes tokens or leases.
     pub revocation: Option<Revocation>,
+    /// Whether an update removes an object, as every `Delete` does: see [`Self::removes`].
+    pub is_removal: bool,
     /// The credential that the endpoint rotates. Its task waits for a secondary, unless the request has `force`.
     pub rotation: Option<Rotation>,
     /// Whether a client may repeat a write after an unknown outcome. It may repeat any login.
@@ -161,6 +163,7 @@ impl Route {
             reads: ReadScope::ActiveNode,
             catch_up: CatchUp::ForCaller,
             revocation: None,
+            is_removal: false,
             rotation: None,
             is_idempotent: false,
             is_critical: false,
@@ -193,6 +196,11 @@ impl Route {
         }
         let declared = sent.data.0.iter().filter(|(name, _)| is_declared(name)).map(|(name, value)| (name.clone(), value.clone()));
         Some(Request { data: FieldData(declared.collect()), ..sent.clone() })
+    }
+
+    /// Reports whether `operation` removes an object that may be shared. Finding none proves nothing at a site that is behind.
+    pub fn removes(&self, operation: Operation) -> bool {
+        (self.is_removal || operation == Operation::Delete) && matches!(self.writes, WriteScope::Shared | WriteScope::Dynamic)
     }
 
     /// Reports whether the route supports `operation`.

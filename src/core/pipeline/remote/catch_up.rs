@@ -1,4 +1,5 @@
-//! A site that is behind must not call a portable token, a lease or a secret ID unknown: another site may just have issued or renewed it.
+//! A site that is behind must not call a portable token, a lease or a secret ID unknown, nor report a removal that has found nothing:
+//! another site may just have created the object.
 
 use tokio::time::sleep;
 
@@ -10,7 +11,7 @@ use coffer_barrier::Txn;
 use coffer_sdk::{CatchUp, EngineError, Request, Revocation, Route};
 use coffer_storage::ReadView;
 use coffer_types::limits::FAILOVER_POLL_INTERVAL;
-use coffer_types::{RowKey, Secret};
+use coffer_types::{RowKey, Scope, Secret};
 
 fn has_portable_token(request: &Request) -> bool {
     request.token.as_ref().is_some_and(|token| id::home_mount(token.expose()).is_some())
@@ -116,6 +117,24 @@ impl Freshness {
         let revision = |view: &dyn ReadView, key: &RowKey| view.get(key).ok().flatten().map(|stored| stored.revision);
         let current = self.context.store.reader();
         Ok(txn.take_shared().read.iter().any(|key| revision(&**txn.reader(), key) != revision(&*current, key)))
+    }
+
+    /// Reports whether `request` removes an object that only another site may have. A primary may have been replaced without notice.
+    pub fn may_lack_removal_target(request: &AuthorizedRequest<'_>, txn: &Txn) -> bool {
+        request.target.route.removes(request.operation)
+            && request.target.mounted.mount.scope == Scope::Shared
+            && (txn.reader().role().set().is_some() || txn.reader().dr_role().set().is_some())
+    }
+
+    /// Catches up after a removal has found nothing. Reports whether that has changed a row that `txn` has read.
+    pub async fn was_removal_behind(&self, txn: &Txn) -> Result<bool, EngineError> {
+        self.catch_up_with_primary().await.map_err(|reason| {
+            EngineError::Unavailable(format!(
+                "nothing was removed: this site lacks the object, and no primary has confirmed that it is current: {reason}. Try again, \
+                 or use another site"
+            ))
+        })?;
+        Ok(!txn.is_current_in(&*self.context.store.reader())?)
     }
 
     /// Waits until this site has all acknowledged writes, also across a failover.

@@ -100,6 +100,7 @@ impl Stages {
         self.consume_use(request, &mut txn)?;
         let request = &*request;
 
+        let written_before = txn.bytes_written();
         let reply = if request.target.is_login() {
             match Box::pin(self.handle_login(request, &mut txn, row_lock)).await? {
                 Continue(reply) => reply,
@@ -109,6 +110,14 @@ impl Stages {
             // A rejection waits for a quorum round. Other writers of its rows need not.
             self.handlers.handle(request, &mut txn).await.inspect_err(|_| row_lock.release())?
         };
+
+        if txn.bytes_written() == written_before && Freshness::may_lack_removal_target(request, &txn) {
+            // Other writers of its rows need not wait for the primary.
+            row_lock.release();
+            if Box::pin(self.freshness.was_removal_behind(&txn)).await? {
+                return Ok(Attempt::CONFLICT);
+            }
+        }
 
         match self.next_step(request, &reply, &txn)? {
             Step::Commit => self.commit_and_respond(request, reply, txn, row_lock).await,

@@ -242,7 +242,8 @@ static ENDPOINTS: &[Endpoint<AppRole>] = &[
         SyncHandler(|_, call, storage| lookup::destroy(call, storage)),
     )
     .fields(Fields::Typed(&[&[SECRET_ID]]))
-    .writes(WriteScope::Dynamic),
+    .writes(WriteScope::Dynamic)
+    .removal(),
     Endpoint::new(
         "role/:role_name/secret-id-accessor/lookup",
         &[Update],
@@ -259,7 +260,8 @@ static ENDPOINTS: &[Endpoint<AppRole>] = &[
         SyncHandler(|_, call, storage| lookup::destroy_named(call, storage)),
     )
     .fields(Fields::Typed(&[&[ACCESSOR]]))
-    .writes(WriteScope::Dynamic),
+    .writes(WriteScope::Dynamic)
+    .removal(),
     Endpoint::new("tidy/secret-id", &[Update], "Deletes expired secret IDs.", SyncHandler(|_, call, storage| sweep::tidy(call, storage)))
         .writes(WriteScope::Dynamic)
         .id("app-role-tidy-secret-id"),
