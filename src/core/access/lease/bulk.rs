@@ -36,13 +36,15 @@ pub(crate) struct BulkRevocation<'a> {
     leases: &'a LeaseManager,
     on_failure: OnFailure,
     spares_secrets: bool,
+    /// Whether a lease whose secret is being created is left to the expiration worker, which needs its mount.
+    cancels_creations: bool,
     progress: &'a ProgressCounter,
     last_error: Option<EngineError>,
 }
 
 impl LeaseManager {
     pub(crate) fn bulk<'a>(&'a self, on_failure: OnFailure, progress: &'a ProgressCounter) -> BulkRevocation<'a> {
-        BulkRevocation { leases: self, on_failure, spares_secrets: false, progress, last_error: None }
+        BulkRevocation { leases: self, on_failure, spares_secrets: false, cancels_creations: false, progress, last_error: None }
     }
 
     /// Runs a job that revokes the leases at its path, and waits for it. Stores no new job if there are none.
@@ -80,6 +82,7 @@ impl BulkRevocation<'_> {
 
     /// Revokes all leases below `prefix`, and the lease whose id is `prefix` without its final slash.
     pub async fn revoke_prefix(mut self, prefix: &str) -> Result<(), EngineError> {
+        self.cancels_creations = self.on_failure != OnFailure::Forget;
         let named = keys::lease(prefix.trim_end_matches('/'));
         if self.leases.begin()?.exists(&named)? {
             self.revoke_page(&[named], |_| true).await?;
@@ -113,13 +116,16 @@ impl BulkRevocation<'_> {
     async fn revoke_page(&mut self, page: &[RowKey], is_selected: impl Fn(&LeaseRecord) -> bool) -> Result<(), EngineError> {
         let LeaseManager { ctx, tokens, .. } = self.leases;
         let mut token_keys = Vec::new();
-        let (mut secrets, mut spared) = (Vec::new(), Vec::new());
+        let (mut secrets, mut spared, mut incomplete) = (Vec::new(), Vec::new(), Vec::new());
         let mut txn = self.leases.begin()?;
         for id in page.iter().filter_map(|row| keys::split_lease(&row.path)) {
             match find(&mut txn, id)?.filter(&is_selected) {
                 Some(LeaseRecord::Token(key, _)) => token_keys.push(key),
                 Some(LeaseRecord::Secret(lease)) if self.spares_secrets && !is_ending(&mut txn, &lease, ctx.now())? => {
                     spared.push(lease.id)
+                }
+                Some(LeaseRecord::Secret(lease)) if self.cancels_creations && txn.exists(&keys::external_task(id))? => {
+                    incomplete.push(*lease)
                 }
                 Some(LeaseRecord::Secret(lease)) => secrets.push(*lease),
                 None => {}
@@ -136,6 +142,11 @@ impl BulkRevocation<'_> {
             Ok(())
         });
         removed.await?;
+        for lease in incomplete {
+            if !ctx.write(|txn| LeaseManager::cancel_creation(txn, &lease.id, ctx.now())).await? {
+                secrets.push(lease);
+            }
+        }
         self.progress.advance(page.len() - secrets.len());
         self.revoke_secrets(secrets).await
     }

@@ -31,6 +31,7 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
 const ABANDONED_AFTER_MS: u64 = 30_000;
 const ID_CHARS: usize = 24;
 const LEASE_REMOVED: &str = "the lease was removed while its secret was created";
+const LEASE_REVOKED: &str = "the lease was revoked while its secret was created";
 
 /// Stored task.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -50,6 +51,9 @@ struct StoredExternalTask {
     /// Whether the task waits until a secondary has the rows, at every durability level.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     needs_replica: bool,
+    /// Whether the lease was revoked, so that no client may receive its secret.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_cancelled: bool,
 }
 
 /// Options of an external task.
@@ -105,6 +109,7 @@ impl LeaseManager {
             timeout_secs: timeout.map(|timeout| timeout.as_secs()),
             needs_primary: owner == TaskOwner::Primary,
             needs_replica,
+            is_cancelled: false,
         };
         Self::write_intent(txn, &id, &stored);
         id
@@ -123,6 +128,19 @@ impl LeaseManager {
             ..StoredExternalTask::default()
         };
         Self::write_intent(txn, &id, &stored);
+    }
+
+    /// Makes the request that creates the secret of the lease `id` fail. The lease is revoked when its task has ended. Returns false if
+    /// it has ended already.
+    pub(super) fn cancel_creation(txn: &mut Txn, id: &str, now: Timestamp) -> Result<bool, EngineError> {
+        let Some(stored) = txn.get_json::<StoredExternalTask>(&keys::external_task(id))? else { return Ok(false) };
+        txn.put_json(keys::external_task(id), &StoredExternalTask { is_cancelled: true, ..stored });
+        Self::expire_now(txn, id, now)?;
+        txn.mark_critical();
+        if portable::is_portable(id) {
+            txn.require_confirmation();
+        }
+        Ok(true)
     }
 
     pub(super) fn mount_of_task(txn: &mut Txn, id: &str) -> Option<String> {
@@ -207,6 +225,9 @@ impl LeaseManager {
                 // A failover has lost a portable lease, or the primary has revoked it as abandoned.
                 return if portable::is_portable(id) { Err(EngineError::invalid_as_failure(LEASE_REMOVED)) } else { Ok(Map::new()) };
             };
+            if stored.is_cancelled {
+                return Err(EngineError::invalid_as_failure(LEASE_REVOKED));
+            }
             let is_shared = !stored.is_leased && self.mounts.facts(&stored.mount_id).is_some_and(|mount| !mount.is_local);
             let scope = if is_shared { Scope::Shared } else { Scope::Local };
             self.permit_task(&stored, scope).await?;
@@ -244,16 +265,18 @@ impl LeaseManager {
 
     /// Ends the task of the lease `id`, and adds its result to the lease. A conflict doesn't repeat the task.
     async fn complete_lease(&self, id: &str, stored: &StoredExternalTask, internal: &Map<String, Value>) -> Result<(), EngineError> {
-        let written = self.ctx.write(|txn| {
+        let is_cancelled = self.ctx.write(|txn| {
+            let current = txn.get_json::<StoredExternalTask>(&keys::external_task(id))?;
             Self::end_intent(txn, id, stored);
             let Some(StoredLease::Secret(mut lease)) = txn.get_json(&keys::lease(id))? else {
                 return Err(EngineError::invalid_as_failure(LEASE_REMOVED));
             };
             lease.internal.extend(internal.clone());
             txn.put_json(keys::lease(id), &StoredLease::Secret(lease));
-            Ok(())
+            Ok(current.is_some_and(|task| task.is_cancelled))
         });
-        Ok(written.await?)
+        // The revocation needs the result too, so it is stored in both cases.
+        if is_cancelled.await? { Err(EngineError::invalid_as_failure(LEASE_REVOKED)) } else { Ok(()) }
     }
 
     /// After a failure: revokes the lease of the task, deletes a task that can never succeed, and keeps others for a retry.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::lookup::count_due;
-use super::{NewLease, RegisteredLease, TaskOwner};
+use super::{NewLease, OnFailure, RegisteredLease, TaskOwner};
 use crate::access::token::TokenSpec;
 use crate::access::token::testing::TokenFixture;
 use crate::base::{ActiveNodeService as _, Hold, Placement, keys};
@@ -172,6 +172,22 @@ async fn what_was_carried_out_is_written_with_the_end_of_its_intent() {
     assert!(world.mounts.revoked.lock().is_empty());
     world.call(Some(&world.root), Update, "sys/leases/revoke", json!({"lease_id": id})).await.unwrap();
     assert_eq!(*world.mounts.revoked.lock(), [id]);
+}
+
+#[tokio::test]
+async fn a_revocation_by_prefix_cancels_a_creation_and_revokes_the_other_leases() {
+    let world = TokenFixture::new().await;
+    let complete = intended(&world, json!({"create": "first"})).await;
+    world.leases.run_task(&complete).await.unwrap();
+    let incomplete = intended(&world, json!({"create": "second"})).await;
+    let progress = crate::jobs::ProgressCounter::default();
+    world.leases.bulk(OnFailure::Stop, &progress).revoke_prefix("db/creds/").await.unwrap();
+    assert_eq!(*world.mounts.revoked.lock(), [complete.as_str()]);
+
+    let error = world.leases.run_task(&incomplete).await.unwrap_err().to_string();
+    assert!(error.contains("revoked while its secret was created"), "{error}");
+    world.sweep().await;
+    assert_eq!(*world.mounts.revoked.lock(), [complete, incomplete]);
 }
 
 #[tokio::test]
