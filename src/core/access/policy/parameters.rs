@@ -76,8 +76,9 @@ impl Constraints {
         }
         // Check every spelling of a field: a client can send it in several, and the engine reads only one of them.
         let sent: Vec<(String, &Value)> = data.0.iter().map(|(name, value)| (name.to_lowercase(), value)).collect();
+        let field = |name: &str| declared.declared().find(|field| field.name.eq_ignore_ascii_case(name));
         // Engines read fields in lower case and ignore null.
-        if self.required.iter().any(|name| data.get(name).is_none()) {
+        if self.required.iter().any(|name| data.get(name).is_none_or(|value| field(name).is_some_and(|field| is_empty(field, value)))) {
             return false;
         }
         if sent.is_empty() {
@@ -87,7 +88,7 @@ impl Constraints {
             return false;
         }
         let matches = |matcher: fn(&[Value], &Value) -> bool, name: &str, values: &[Value], value: &Value| {
-            let typed = || in_type(declared.declared().find(|field| field.name.eq_ignore_ascii_case(name))?, values, value);
+            let typed = || in_type(field(name)?, values, value);
             matcher(values, value) || typed().is_some_and(|(values, value)| matcher(&values, &value))
         };
         let is_denied =
@@ -108,6 +109,17 @@ impl Constraints {
     pub(super) fn admits_any_fields(&self) -> bool {
         self.required.is_empty() && self.denied.is_empty() && self.allowed.is_empty()
     }
+}
+
+/// Reports whether a handler reads `value` as empty, and so may use the default of `field`.
+fn is_empty(field: &Field, value: &Value) -> bool {
+    let is_blank = |value: &Value| value.as_str().is_some_and(|text| text.trim().is_empty());
+    is_blank(value)
+        || match field.convert(value) {
+            Some(Value::Array(elements)) => elements.iter().all(is_blank),
+            Some(Value::Object(members)) => members.is_empty(),
+            _ => false,
+        }
 }
 
 /// Converts a rule's `values` and the request's `value` as the handler converts `field`. Those of a rule for a list are its elements.
@@ -258,6 +270,27 @@ mod tests {
                 assert!(admits(&denying, &other) && !admits(&allowing, &other), "{name}: {listed} and {other}");
             }
         }
+    }
+
+    #[test]
+    fn a_required_field_is_not_empty_in_its_declared_type() {
+        for (field_type, empty, present) in [
+            (FieldType::List, json!([null, "", ",", " , ", [], [""]]), json!(["a", ["a"], ["", "a"]])),
+            (FieldType::Text, json!([null, "", " "]), json!([",", 0])),
+            (FieldType::Map, json!([{}, []]), json!([{ "a": "" }])),
+            (FieldType::Duration, json!([""]), json!([0, "1h"])),
+            (FieldType::Flag, json!([""]), json!([false])),
+        ] {
+            let fields = Fields::Typed(Vec::leak(vec![&*Vec::leak(vec![Field::new("a", field_type, "")])]));
+            let constraints = Constraints { required: vec!["a".to_owned()], ..Constraints::default() };
+            for (values, expected) in [(empty, false), (present, true)] {
+                for value in values.as_array().unwrap() {
+                    let data = FieldData(coffer_types::object(json!({ "a": value })));
+                    assert_eq!(constraints.admit_fields(&data, fields), expected, "{field_type:?} {value}");
+                }
+            }
+        }
+        check(json!({}), json!({}), &["a"], json!({"a": ""}), true);
     }
 
     #[test]
