@@ -10,8 +10,10 @@ use coffer_sdk::undo::{Phase, RowKind};
 use coffer_sdk::{Body, Call, EngineError, FieldData, MountClass, Operation, Request, WriteScope};
 use coffer_types::KeyPrefix;
 
-/// Response fields with policies. GitHub's mappings have the last.
-const POLICY_FIELDS: [&str; 3] = ["token_policies", "policies", "value"];
+/// Reports whether a response field has policies. GitHub's mappings call theirs `value`.
+fn has_policies(field: &str) -> bool {
+    field.ends_with("policies") || field == "value"
+}
 
 /// Returns the paths below an auth method of all objects that may assign policies.
 pub(super) fn paths(mounted: &MountedEngine, txn: &Txn) -> Result<Vec<String>, EngineError> {
@@ -41,11 +43,19 @@ pub(super) async fn policies(mounted: &MountedEngine, call: &Call<'_>, txn: &Txn
         return Ok(None);
     };
     let data = FieldData(data);
-    let Some(field) = POLICY_FIELDS.into_iter().find(|field| data.0.contains_key(*field)) else { return Ok(None) };
-    let mut policies = data.texts(field)?.unwrap_or_default();
+    let fields = Vec::from_iter(data.0.keys().filter(|field| has_policies(field)));
+    if fields.is_empty() {
+        return Ok(None);
+    }
+    let mut policies = Vec::new();
+    for field in fields {
+        policies.extend(data.texts(field)?.unwrap_or_default());
+    }
     if data.get("token_no_default_policy") != Some(&Value::Bool(true)) {
         policies.push(DEFAULT.to_owned());
     }
+    policies.sort_unstable();
+    policies.dedup();
     Ok(Some(policies))
 }
 

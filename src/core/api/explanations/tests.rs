@@ -122,6 +122,16 @@ async fn a_rule_without_data_is_named_as_the_nearest() {
 }
 
 #[tokio::test]
+async fn the_policies_of_unregistered_users_are_listed() {
+    let test = TestCore::new(&KINDS).await;
+    write_policy(&test, "sys/policies/acl/target", &[("kv/*", r#""read""#)]).await;
+    test.data(Update, "sys/auth/radius", json!({"type": "radius"})).await;
+    test.data(Update, "auth/radius/config", json!({"host": "127.0.0.1", "secret": "s", "unregistered_user_policies": "target"})).await;
+    let holders = test.data(Update, "sys/policies/who-can", json!({"path": "kv/a"})).await;
+    assert_eq!(paths(&holders["roles"]), ["auth/radius/config"]);
+}
+
+#[tokio::test]
 async fn a_tenant_learns_nothing_of_the_namespace_above() {
     let test = TestCore::new(&KINDS).await;
     test.data(Update, "sys/namespaces/team", json!({})).await;
