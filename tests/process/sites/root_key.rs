@@ -169,6 +169,11 @@ fn no_root_key_is_replaced_while_a_stolen_site_may_have_the_certificate_of_a_mem
     let report = |id: &str| node.put(&format!("{API}/primary/compromised"), &root, &json!({ "id": id })).unwrap();
     assert!(report("stolen").1.to_string().contains("revoke it first"));
     assert!(report("typo").1.to_string().contains("has revoked no site"));
+    let nodes = json!({ "addresses": "node.example.com", "add_nodes": true });
+    let invitation = away.nodes[0].put_ok("sys/sites/invitations/away", &away.token, &nodes)["data"].take();
+    let claim = json!({ "set": invitation["set"], "secret": invitation["secret"], "address": "node.example.com", "claim": "c" });
+    let redeem = |site: &Node| site.put("sys/sites/redeem/away", "", &claim).unwrap().1.to_string();
+    assert!(redeem(&away.nodes[0]).contains("api_addresses"));
     away.nodes[0].kill();
     node.put_ok(&format!("{API}/primary/revoke-secondary"), &root, &json!({ "id": "stolen" }));
     let members = report("stolen").1["data"]["members"].clone();
@@ -178,6 +183,13 @@ fn no_root_key_is_replaced_while_a_stolen_site_may_have_the_certificate_of_a_mem
     for site in [node, &filtered.nodes[0]] {
         wait_until("the site admits no node", TIMEOUT, || challenge(site).1.to_string().contains("no node can join"));
     }
+    for (path, request) in [
+        (&*format!("{API}/primary/secondary-token"), json!({ "id": "new" })),
+        ("sys/sites/invitations/new", json!({ "addresses": "new.example.com" })),
+    ] {
+        let (code, refusal) = node.put(path, &root, &request).unwrap();
+        assert!(code == 400 && refusal.to_string().contains("a stolen site has the root key"), "{path}: {code} {refusal}");
+    }
     let (code, refusal) = begin(node, &root, REKEY);
     assert!(code == 503 && refusal.to_string().contains(r#"the certificate of \"away\""#), "{code} {refusal}");
     let unverified = node.put("sys/rekey/init", &root, &json!({ "secret_shares": 1, "secret_threshold": 1 })).unwrap();
@@ -186,12 +198,14 @@ fn no_root_key_is_replaced_while_a_stolen_site_may_have_the_certificate_of_a_mem
     away.restart(0, &keys);
     performance::wait_for_streaming(&away.nodes[0]);
     assert_eq!(report("stolen").1["data"]["members"]["away"]["exposed"], false);
+    wait_until("the invitation is revoked", TIMEOUT, || redeem(&away.nodes[0]).contains("was revoked"));
     replace_root_key(&mut primary, REKEY);
     put(primary.active(), &root, "after", "after");
     for site in [&away, &filtered] {
         wait_for_value(&site.nodes[0], &site.token, "after");
         assert_eq!(challenge(&site.nodes[0]).0, 200);
     }
+    assert!(redeem(&away.nodes[0]).contains("was revoked"));
     assert_eq!(primary.active().get(&format!("{API}/primary/compromised"), &root).unwrap().1["data"]["root_key_exposed"], false);
 }
 

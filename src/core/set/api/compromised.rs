@@ -93,6 +93,14 @@ impl Replication {
         Ok(())
     }
 
+    /// Checks that no stolen site has the root key. Its credentials could admit a site, which would receive the next key.
+    pub(super) fn check_not_exposed(txn: &mut Txn) -> Result<(), EngineError> {
+        match Exposure::read(txn)? {
+            Some(_) => Err(cannot("a stolen site has the root key, so no site or node is admitted: replace that key with a rekey first")),
+            None => Ok(()),
+        }
+    }
+
     /// A secondary may have been promoted before it got a new certificate.
     fn has_exposed_certificate(&self, txn: &mut Txn, exposure: &Exposure) -> Result<bool, EngineError> {
         Ok(self.peers.own_fingerprint(txn)?.is_some_and(|own| exposure.certificates.contains(&own)))

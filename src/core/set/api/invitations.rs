@@ -8,7 +8,7 @@ use serde_json::{Map, json};
 use super::secondaries::TOKEN_TTL;
 use crate::base::{WriteError, keys};
 use crate::set::activation::public_key;
-use crate::set::record::{InvitationRecord, InvitedNode, SecondaryRecord, StoredAuthority, is_valid_id, read_all};
+use crate::set::record::{Exposure, InvitationRecord, InvitedNode, SecondaryRecord, StoredAuthority, is_valid_id, read_all};
 use crate::set::site::cannot;
 use crate::set::{Replication, dry_run};
 use coffer_authority::{Authority, AuthorityError, INVITED_NODES_MAX, NodeAddress, check_site_id};
@@ -47,6 +47,7 @@ impl Replication {
         }
         let is_new_site = call.data().flag("add_nodes")? != Some(true);
         let set = txn.reader().role_in(self.log).set().map(ToString::to_string).ok_or_else(|| self.site.no_primary())?;
+        Self::check_not_exposed(txn)?;
         self.withdraw_invitation(txn, site)?;
         if is_new_site {
             check_site_id(site).map_err(EngineError::Invalid)?;
@@ -62,6 +63,7 @@ impl Replication {
         let record = InvitationRecord {
             secret_hash: hash(secret.expose()),
             expires_ms: expires.0,
+            root_key_epoch: Some(self.root_key_epoch()?),
             is_new_site,
             nodes: nodes.iter().map(|node| InvitedNode { url: node.api_url(), claim_hash: None }).collect(),
             authority: authority(call)?,
@@ -84,6 +86,9 @@ impl Replication {
         let mut details = Map::new();
         let own_nodes = self.api_addrs();
         for (site, record) in read_all::<InvitationRecord>(txn, &keys::invitations())? {
+            if self.is_revoked_by_theft(txn, &record)? {
+                continue;
+            }
             let unused = record.nodes.iter().filter(|node| node.claim_hash.is_none() && !own_nodes.contains(&node.url));
             let detail = json!({
                 "expire_time": Timestamp(record.expires_ms).rfc3339(),
@@ -110,14 +115,23 @@ impl Replication {
         Ok(())
     }
 
-    /// Deletes expired invitations, which contain the keys of other sites' authorities.
+    /// A site needs no message for this, so it also holds at one that was away from the theft to the rekey.
+    fn is_revoked_by_theft(&self, txn: &mut Txn, invitation: &InvitationRecord) -> Result<bool, EngineError> {
+        Ok(Exposure::read(txn)?.is_some() || invitation.precedes(self.root_key_epoch()?))
+    }
+
+    fn root_key_epoch(&self) -> Result<usize, EngineError> {
+        Ok(self.ctx.keys().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?.root.epoch())
+    }
+
+    /// Deletes expired and revoked invitations, which contain the keys of other sites' authorities.
     ///
     /// # Errors
     /// See [`WriteError`].
     pub async fn delete_expired_invitations(&self) -> Result<(), WriteError> {
         let deleted = self.ctx.write(|txn| {
             for (site, invitation) in read_all::<InvitationRecord>(txn, &keys::invitations())? {
-                if invitation.is_expired(self.ctx.now()) {
+                if invitation.is_expired(self.ctx.now()) || self.is_revoked_by_theft(txn, &invitation)? {
                     self.withdraw_invitation(txn, &site)?;
                 }
             }
@@ -178,6 +192,7 @@ impl Replication {
         let secret_hash = Secret::new(hash(&call.data().required_text("secret")?));
         let stored: Option<InvitationRecord> = if is_valid_id(site) { txn.get_json(&keys::invitation(site))? } else { None };
         match stored.filter(|stored| secret_hash.ct_eq(stored.secret_hash.as_bytes())) {
+            Some(invitation) if self.is_revoked_by_theft(txn, &invitation)? => Err(cannot(UNKNOWN)),
             Some(invitation) if !invitation.is_expired(call.now) => Ok(invitation),
             Some(invitation) => Err(cannot(&format!("the invitation has expired at {}", Timestamp(invitation.expires_ms).rfc3339()))),
             None => Err(cannot(UNKNOWN)),

@@ -70,6 +70,7 @@ impl Replication {
         expires_ms: u64,
     ) -> Result<ActivationBundle, EngineError> {
         let set = self.set_of_active_primary(txn)?;
+        Self::check_not_exposed(txn)?;
         let existing = SecondaryRecord::read(txn, self.log, &id)?;
         if existing.is_none() && txn.children(&keys::secondaries(self.log), None, SECONDARIES_MAX)?.len() >= SECONDARIES_MAX {
             return Err(cannot(&format!("a primary serves at most {SECONDARIES_MAX} secondaries: revoke one first")));

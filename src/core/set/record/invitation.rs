@@ -25,6 +25,11 @@ pub struct InvitationRecord {
     /// SHA-256 of the secret, in hexadecimal.
     pub secret_hash: String,
     pub expires_ms: u64,
+    /// Epoch of the root key when the invitation was created.
+    ///
+    /// Stored by 0.3.0: `None`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub root_key_epoch: Option<usize>,
     /// Whether the nodes form a new secondary. Otherwise they join this cluster.
     pub is_new_site: bool,
     pub nodes: Vec<InvitedNode>,
@@ -48,5 +53,10 @@ pub struct InvitedNode {
 impl InvitationRecord {
     pub fn is_expired(&self, now: Timestamp) -> bool {
         self.expires_ms <= now.0
+    }
+
+    /// Reports whether the root key was replaced since, perhaps because the invitation's creator has stolen a site.
+    pub fn precedes(&self, root_key_epoch: usize) -> bool {
+        self.root_key_epoch.is_some_and(|own| own < root_key_epoch)
     }
 }
