@@ -271,7 +271,15 @@ impl RaftApi {
     }
 
     async fn verify(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
-        Ok(Reply::json(serde_json::json!(self.loaded.verify(call.request.upload.as_ref()).await?)))
+        let verified = self.loaded.verify(call.request.upload.as_ref()).await?;
+        let (reply, epoch) = (Reply::json(serde_json::json!(verified)), verified.root_key_epoch);
+        if self.context.keys().is_ok_and(|keys| keys.root.epoch() == epoch) {
+            return Ok(reply);
+        }
+        Ok(reply.warn(format!(
+            "The snapshot has the root key of epoch {epoch}, which was replaced. A stolen site that has that key can forge such a \
+             snapshot: restore it only if you know its origin."
+        )))
     }
 
     async fn admit(&self, call: &Call<'_>) -> Result<Reply, EngineError> {

@@ -26,6 +26,8 @@ pub struct Verified {
     cluster_name: String,
     created_at: String,
     rows: u64,
+    /// Epoch of the snapshot's root key.
+    pub root_key_epoch: usize,
 }
 
 /// The reason why a snapshot is not verified.
@@ -112,7 +114,13 @@ pub(crate) fn verify(source: impl Read, root: &RootKey, keyring: &Keyring) -> Re
         return Err(VerifyError::Damaged("its keys don't decrypt one of its rows"));
     }
     let meta = summary.meta;
-    Ok(Verified { cluster_id: meta.cluster_id, cluster_name: meta.cluster_name, created_at: meta.created, rows })
+    Ok(Verified {
+        cluster_id: meta.cluster_id,
+        cluster_name: meta.cluster_name,
+        created_at: meta.created,
+        rows,
+        root_key_epoch: root.epoch(),
+    })
 }
 
 /// Verifies the snapshot that `open` reads, without a cluster. `shares` returns that number of unseal or recovery keys.

@@ -256,6 +256,8 @@ fn a_cluster_that_is_restored_on_new_machines_has_another_authority_than_its_sto
     (restored.root, restored.keys) = (root.clone(), first.keys.clone());
     replace_root_key(&mut restored, REKEY);
     assert_eq!(epoch(restored.active(), &root), 1);
+    let (code, output) = restored.active().coffer(&["operator", "raft", "snapshot", "verify", &backup], &[("VAULT_TOKEN", &root)]);
+    assert!(code == 0 && output.contains("the root key of epoch 0, which was replaced"), "{output}");
     assert!(!trusted_authorities(&restored.nodes[0]).contains(&stolen_authority));
     assert_eq!(dr::status(&restored.nodes[0])["mode"], "disabled");
 }

@@ -174,7 +174,11 @@ fn verify(run: &mut Invocation) -> Outcome {
     } else {
         let source = || upload_of(&file);
         let response = run.client()?.upload("sys/storage/raft/snapshot-verify", &source).map_err(|error| error.during(VERIFY_ERROR))?;
-        Value::Object(members_of(&response.json().unwrap_or_default()))
+        let envelope = response.json().unwrap_or_default();
+        for warning in envelope.get("warnings").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str) {
+            run.warn(&format!("WARNING! {warning}"));
+        }
+        Value::Object(members_of(&envelope))
     };
     let rows = verified["rows"].as_u64().ok_or_else(|| failed("the server has not confirmed it".to_owned()))?;
     if run.is_structured() {
