@@ -13,6 +13,8 @@ use rcgen::{
     BasicConstraints, CertificateParams, CidrSubnet, DnType, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, NameConstraints, SanType, SerialNumber, SubjectPublicKeyInfo, date_time_ymd,
 };
+use rustls_pki_types::{CertificateDer, UnixTime};
+use webpki::{EndEntityCert, KeyUsage};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 pub use address::{INVITED_NODES_MAX, NodeAddress, check_site_id};
@@ -42,6 +44,14 @@ pub enum AuthorityError {
     /// The key belongs to another certificate.
     #[error("the authority's key does not belong to its certificate")]
     KeyMismatch,
+    /// Clients would reject the certificate.
+    #[error("the authority cannot issue a valid certificate for {host}: {reason}")]
+    Unusable {
+        /// The host of the node.
+        host: String,
+        /// The result of the verification.
+        reason: webpki::Error,
+    },
     /// The system has no random numbers.
     #[error("no randomness: {0}")]
     Random(getrandom::Error),
@@ -117,8 +127,24 @@ impl Authority {
     /// Issues the certificate of a node for a public key in PEM. Returns it with its chain below the root.
     ///
     /// # Errors
-    /// See [`AuthorityError`].
+    /// Also if clients would reject it, as for a host that the authority's name constraints exclude.
     pub fn issue(&self, host: &str, public_key: &str, now: Timestamp) -> Result<String, AuthorityError> {
+        let chain = self.sign(host, public_key, now)?;
+        let certificates = pem::certificates(chain.as_bytes()).unwrap_or_default();
+        let leaf = certificates.first().ok_or(AuthorityError::Invalid("certificate"))?;
+        verify(leaf, &self.der()?, now).map_err(|reason| AuthorityError::Unusable { host: host.to_owned(), reason })?;
+        Ok(chain)
+    }
+
+    /// Checks that [`Self::issue`] would succeed for `host`.
+    ///
+    /// # Errors
+    /// See [`AuthorityError`].
+    pub fn check_host(&self, host: &str, now: Timestamp) -> Result<(), AuthorityError> {
+        self.issue(host, &public_key_of(&self.key)?, now).map(drop)
+    }
+
+    fn sign(&self, host: &str, public_key: &str, now: Timestamp) -> Result<String, AuthorityError> {
         let block = pem::first_block(public_key.as_bytes()).ok();
         let public_key =
             block.and_then(|block| SubjectPublicKeyInfo::from_der(&block.der).ok()).ok_or(AuthorityError::Invalid("public key"))?;
@@ -137,9 +163,20 @@ impl Authority {
     }
 
     fn issuer(&self) -> Result<Issuer<'static, KeyPair>, AuthorityError> {
-        let chain = pem::certificates(self.certificate.as_bytes()).unwrap_or_default();
-        Ok(Issuer::from_ca_cert_der(chain.first().ok_or(AuthorityError::Invalid("certificate"))?, key_pair(&self.key)?)?)
+        Ok(Issuer::from_ca_cert_der(&self.der()?, key_pair(&self.key)?)?)
     }
+
+    fn der(&self) -> Result<CertificateDer<'static>, AuthorityError> {
+        let chain = pem::certificates(self.certificate.as_bytes()).unwrap_or_default();
+        chain.into_iter().next().ok_or(AuthorityError::Invalid("certificate"))
+    }
+}
+
+/// Verifies the certificate of a server as a client that trusts `issuer` does.
+fn verify(leaf: &CertificateDer<'_>, issuer: &CertificateDer<'_>, now: Timestamp) -> Result<(), webpki::Error> {
+    let (leaf, anchors) = (EndEntityCert::try_from(leaf)?, [webpki::anchor_from_trusted_cert(issuer)?]);
+    let now = UnixTime::since_unix_epoch(Duration::from_secs(now.secs()));
+    leaf.verify_for_usage(webpki::ALL_VERIFICATION_ALGS, &anchors, &[], now, KeyUsage::server_auth(), None, None).map(drop)
 }
 
 /// The parts of a node's certificate that a renewal needs.
@@ -245,7 +282,6 @@ mod tests {
 
     use rustls::client::WebPkiServerVerifier;
     use rustls::client::danger::ServerCertVerifier as _;
-    use rustls::pki_types::UnixTime;
 
     use super::*;
 
@@ -275,7 +311,9 @@ mod tests {
         for invited in hosts {
             let site = root.generate_intermediate("us", &[NodeAddress::parse(invited).unwrap()], NOW).unwrap();
             for host in hosts {
-                assert_eq!(verifies(&root, &site.issue(host, &public_key, NOW).unwrap(), host), host == invited, "{invited} {host}");
+                assert_eq!(verifies(&root, &site.sign(host, &public_key, NOW).unwrap(), host), host == invited, "{invited} {host}");
+                assert_eq!(site.issue(host, &public_key, NOW).is_ok(), host == invited, "{invited} {host}");
+                assert_eq!(site.check_host(host, NOW).is_ok(), host == invited, "{invited} {host}");
             }
         }
     }

@@ -66,7 +66,7 @@ impl Replication {
             root_key_epoch: Some(self.root_key_epoch()?),
             is_new_site,
             nodes: nodes.iter().map(|node| InvitedNode { url: node.api_url(), claim_hash: None }).collect(),
-            authority: authority(call)?,
+            authority: authority(call, &nodes)?,
             first_node: None,
             activation: None,
         };
@@ -244,8 +244,9 @@ impl Replication {
 
     /// Stores the authority that renews the API certificates of some nodes of this cluster.
     pub(crate) fn store_api_authority(call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-        let authority = authority(call)?.ok_or_else(|| cannot("certificate and private_key are required"))?;
-        addresses(call)?.iter().try_for_each(|node| put_authority(txn, node, &authority))?;
+        let nodes = addresses(call)?;
+        let authority = authority(call, &nodes)?.ok_or_else(|| cannot("certificate and private_key are required"))?;
+        nodes.iter().try_for_each(|node| put_authority(txn, node, &authority))?;
         Ok(Reply::empty())
     }
 
@@ -284,12 +285,14 @@ fn addresses(call: &Call<'_>) -> Result<Vec<NodeAddress>, EngineError> {
     Ok(nodes)
 }
 
-fn authority(call: &Call<'_>) -> Result<Option<StoredAuthority>, EngineError> {
+/// Returns the authority of the request, which must be valid for all `nodes`.
+fn authority(call: &Call<'_>, nodes: &[NodeAddress]) -> Result<Option<StoredAuthority>, EngineError> {
     match (pem_field(call, "certificate")?, pem_field(call, "private_key")?) {
         (None, None) => Ok(None),
         (Some(certificate), Some(private_key)) => {
             let stored = StoredAuthority { certificate, private_key };
-            stored.open().map_err(invalid)?;
+            let opened = stored.open().map_err(invalid)?;
+            nodes.iter().try_for_each(|node| opened.check_host(node.host(), call.now)).map_err(invalid)?;
             Ok(Some(stored))
         }
         _ => Err(cannot("certificate and private_key require each other")),
