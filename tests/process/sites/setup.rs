@@ -351,6 +351,8 @@ mod alone {
         operator.run("login -address=$m2 -token-only >stolen-token");
         let use_stolen_token = "VAULT_TOKEN=$(tail -n 1 stolen-token) coffer token lookup -address=$m1";
         operator.run(use_stolen_token);
+        let without_tls = "cp -r .config/coffer/set http; sed -i '1s/https/http/' http/nodes; COFFER_SET=http coffer operator unseal -all";
+        operator.fails(without_tls, "unseal keys go only to verified nodes");
         let without_sites =
             "cp -r .config/coffer/set plain; sed -i 's/#.*//' plain/nodes; COFFER_SET=plain coffer site remove -compromised ap";
         operator.fails(without_sites, "Nothing was changed … Append `# SITE`");

@@ -13,7 +13,7 @@ use crate::config::Connection;
 use crate::failure::Failure;
 use crate::fields::number;
 use crate::invocation::Invocation;
-use crate::set_folder;
+use crate::set_folder::{self, SetFolder};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const UNSEAL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -58,7 +58,7 @@ pub fn confirmed_nodes(run: &Invocation, client: &Client) -> Result<Vec<NodeClie
     if client.connection().skip_verify {
         return Err(Failure::local("unseal keys go only to verified nodes: use -ca-cert instead of -tls-skip-verify or VAULT_SKIP_VERIFY"));
     }
-    let urls = if run.parsed.has("node") { run.parsed.list("node").to_vec() } else { set_folder::nodes()? };
+    let urls = if run.parsed.has("node") { run.parsed.list("node").to_vec() } else { listed_nodes()? };
     let mut nodes: Vec<NodeClient> = Vec::new();
     for url in urls {
         let node = NodeClient::new(client, &url)?;
@@ -67,6 +67,18 @@ pub fn confirmed_nodes(run: &Invocation, client: &Client) -> Result<Vec<NodeClie
         }
     }
     Ok(nodes)
+}
+
+/// Returns the URLs in the set's folder. A set that has TLS must have it at all of them.
+fn listed_nodes() -> Result<Vec<String>, Failure> {
+    let urls = set_folder::nodes()?;
+    let has_tls = SetFolder::locate()?.ca_cert().is_some() || urls.iter().any(|url| url.starts_with("https://"));
+    match urls.iter().find(|url| has_tls && !url.starts_with("https://")) {
+        Some(url) => Err(Failure::local(format!(
+            "unseal keys go only to verified nodes, but the list has {url}: correct that line, or name all nodes with -node"
+        ))),
+        None => Ok(urls),
+    }
 }
 
 /// Probes all nodes at the same time.
