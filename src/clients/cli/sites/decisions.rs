@@ -48,6 +48,10 @@ impl SiteRequest {
         self.path.strip_prefix("/v1/").is_some_and(|path| prefixes.iter().any(|prefix| path.starts_with(prefix)))
     }
 
+    fn may_write(&self) -> bool {
+        matches!(&*self.method, "POST" | "PUT" | "PATCH" | "DELETE")
+    }
+
     fn add_header(&mut self, name: &str, value: String) {
         if name == INDEX || !self.headers.iter().any(|(existing, _)| existing.eq_ignore_ascii_case(name)) {
             self.headers.push((name.to_owned(), value));
@@ -198,12 +202,17 @@ impl Attempts {
             let lacks_write = self.request.method != "GET" && mentions(response, "this client may encounter stale reads");
             sites.session().observe((!lacks_write).then(|| sites.address(site)), response);
         }
+        // A later refusal must not hide that the outcome is unknown: the token may have been revoked after the first attempt had run.
+        let may_have_written = self.is_repeated && self.request.may_write();
         let Some(cause) = self.cause_in(&outcome) else {
-            let is_unrepeatable = self.is_repeated && outcome.as_ref().is_ok_and(|response| response.status == 500);
-            return ControlFlow::Break(self.earlier.take().filter(|earlier| is_unrepeatable && earlier.is_ok()).unwrap_or(outcome));
+            let is_preferred = |earlier: &Outcome| match outcome.as_ref().map(|response| response.status) {
+                Ok(400..500) => may_have_written,
+                Ok(500) => self.is_repeated && earlier.is_ok(),
+                _ => false,
+            };
+            return ControlFlow::Break(self.earlier.take().filter(is_preferred).unwrap_or(outcome));
         };
-        // A later refusal must not hide that the outcome is unknown.
-        if !self.is_repeated || matches!(cause, Cause::UnknownToken) {
+        if !self.is_repeated || matches!(cause, Cause::UnknownToken) && !may_have_written {
             self.earlier = Some(outcome);
         }
         match cause {
@@ -309,6 +318,11 @@ mod tests {
         let mut responses = [(503, ""); 30];
         responses[0] = (500, "may or may not");
         assert_eq!(run(&[Health::CutOff; 2], &responses).1, 500);
+        for rejection in [(403, "invalid token"), (403, "permission denied"), (404, "no handler"), (429, "rate limit")] {
+            for unknown in [(0, ""), (500, "may or may not")] {
+                assert_eq!(run(&[Health::Ready; 2], &[unknown, rejection, rejection]).1, unknown.0, "{rejection:?}");
+            }
+        }
     }
 
     #[test]
