@@ -31,6 +31,7 @@ impl FaultRunner {
     /// Injects all faults at their times after `begin`. Returns when the last one has ended.
     pub fn act(&self, plan: &Plan, begin: Instant) {
         let first_is_through = &AtomicBool::new(false);
+        let has_lost_primary = &AtomicBool::new(false);
         std::thread::scope(|scope| {
             for (hand, acts) in plan.hands.iter().enumerate() {
                 scope.spawn(move || {
@@ -40,7 +41,9 @@ impl FaultRunner {
                         }
                         sleep_until(begin + Duration::from_millis(act.at_ms));
                         // The history has the reason, and the verdict on the faults judges it.
-                        let _ = self.inject(act);
+                        if self.inject(act).is_ok() && act.fault == Fault::LosePrimary {
+                            has_lost_primary.store(true, Ordering::Relaxed);
+                        }
                     }
                     if hand == 0 {
                         first_is_through.store(true, Ordering::Relaxed);
@@ -48,6 +51,11 @@ impl FaultRunner {
                 });
             }
         });
+        // The other faults may have kept the set from being ready.
+        let loss = plan.hands.iter().flatten().find(|act| act.fault == Fault::LosePrimary);
+        if let Some(loss) = loss.filter(|_| !has_lost_primary.load(Ordering::Relaxed)) {
+            let _ = self.inject(loss);
+        }
     }
 
     /// Injects a fault now. Returns when it has ended.

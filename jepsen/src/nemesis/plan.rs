@@ -193,11 +193,13 @@ impl Plan {
         let (losses, others): (Vec<&Kind>, Vec<&Kind>) = kinds.iter().partition(|kind| kind.modes == [Fault::LosePrimary]);
         let count = demand.hands.min(others.len());
         // Each sequence has different types, so that a fault never overlaps with one of the same type.
-        let mut hands = Vec::from_iter((0..count).map(|hand| Vec::from_iter(others.iter().copied().skip(hand).step_by(count))));
-        // The primary is lost in the middle of the other faults.
-        hands.extend(losses.first().map(|loss| vec![*loss]));
-        let hands = hands.iter().enumerate().map(|(hand, kinds)| schedule(kinds, demand, &mut rng.fork(&format!("hand {hand}"))));
-        Ok(Self { hands: hands.collect() })
+        let kinds_of = |hand| Vec::from_iter(others.iter().copied().skip(hand).step_by(count));
+        let rng_of = |hand| rng.fork(&format!("hand {hand}"));
+        let mut hands = Vec::from_iter((0..count).map(|hand| schedule(&kinds_of(hand), demand, &mut rng_of(hand))));
+        // The primary is lost in the middle of the other faults, for as long as they last.
+        let seconds = hands.iter().flatten().map(|act| (act.at_ms + act.for_ms) / 1000).fold(demand.seconds, u64::max);
+        hands.extend(losses.first().map(|loss| schedule(&[*loss], &Demand { seconds, ..demand.clone() }, &mut rng_of(count))));
+        Ok(Self { hands })
     }
 
     /// All faults in the plan.

@@ -144,7 +144,9 @@ impl Workload for Applications {
         self.spend_secret_id(actor);
         revoke(actor, &token);
         let shared_tokens = lock(&self.state).shared_tokens.clone();
-        for token in shared_tokens.iter().chain([&token]) {
+        // A rejection takes a round trip, so the nodes share the tokens.
+        let own_share = shared_tokens.iter().skip(actor.slot).step_by(actor.ctx.world.nodes().count());
+        for token in own_share.chain([&token]) {
             call(actor, "verify", token, false, Request::new("GET", "auth/token/lookup-self"), |_| Ok(Value::Nil));
         }
     }

@@ -93,7 +93,7 @@ pub trait Workload: Send + Sync {
     /// Runs one step of a process.
     fn step(&self, actor: &mut Actor<'_>);
 
-    /// Reads everything from a node, after all faults have ended.
+    /// Reads everything from a node, after all faults have ended. Runs for all nodes at once.
     fn finish(&self, _actor: &mut Actor<'_>) {}
 
     /// Checks the history, which only has the lines of this workload.

@@ -332,23 +332,22 @@ impl Performance<'_> {
         }
     }
 
-    /// Final reads of all workloads, on each node.
+    /// Final reads of one workload after the other, on all nodes at once.
     fn epilogue(&self, when: &str) {
         let &Self { ctx, workloads, rng, .. } = self;
-        std::thread::scope(|scope| {
-            scope.spawn(|| {
-                enter(ctx);
-                for workload in workloads {
-                    let slots = if ctx.is_protected { ctx.world.nodes().count() } else { workload.processes(&ctx.world) };
-                    let seats = (0..slots).map(|slot| self.seat(workload.as_ref(), slot));
-                    let nodes: BTreeMap<&str, &Node> = seats.map(|node| (node.name.as_str(), node)).collect();
-                    for (slot, node) in nodes.into_values().enumerate() {
-                        let rng = rng.fork(&format!("{} {when} {slot}", workload.name()));
-                        workload.finish(&mut Actor::new(ctx, workload.as_ref(), slot, node, rng));
-                    }
+        for workload in workloads.iter().map(Box::as_ref) {
+            let slots = if ctx.is_protected { ctx.world.nodes().count() } else { workload.processes(&ctx.world) };
+            let nodes: BTreeMap<&str, &Node> = (0..slots).map(|slot| self.seat(workload, slot)).map(|node| (&*node.name, node)).collect();
+            std::thread::scope(|scope| {
+                for (slot, node) in nodes.into_values().enumerate() {
+                    let rng = rng.fork(&format!("{} {when} {slot}", workload.name()));
+                    scope.spawn(move || {
+                        enter(ctx);
+                        workload.finish(&mut Actor::new(ctx, workload, slot, node, rng));
+                    });
                 }
             });
-        });
+        }
     }
 }
 

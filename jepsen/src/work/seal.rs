@@ -57,14 +57,15 @@ impl Workload for Seal {
     /// Seals a node, and tries the old shares and then the current ones.
     fn finish(&self, actor: &mut Actor<'_>) {
         let Some(cluster) = actor.ctx.world.cluster(&actor.node().cluster) else { return };
-        let old = self.old.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        // Held to the end, so that one node is sealed at a time.
+        let old = self.old.lock().unwrap_or_else(PoisonError::into_inner);
         let Ok(node) = cluster.await_active() else { return };
         node.put("sys/seal", &cluster.token(), json!({}));
         let keys = cluster.keys();
         let open = |keys: &[String]| {
             keys.iter().any(|key| node.put("sys/unseal", "", json!({ "key": key })).is_some_and(|reply| reply.body["sealed"] == false))
         };
-        let tries = [("old", old), ("one share", keys[..1.min(keys.len())].to_vec()), ("new", keys.clone())];
+        let tries = [("old", old.clone()), ("one share", keys[..1.min(keys.len())].to_vec()), ("new", keys.clone())];
         for (what, keys) in tries.into_iter().filter(|(_, keys)| !keys.is_empty()) {
             node.put("sys/unseal", "", json!({"reset": true}));
             actor.note("open", Value::map([("keys", Value::from(what)), ("opened", open(&keys).into())]));
