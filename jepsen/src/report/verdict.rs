@@ -2,6 +2,9 @@
 
 use super::svg::escape;
 
+/// More verdicts that hold would hide those that don't.
+const HOLDING_SHOWN_MAX: usize = 20;
+
 /// A verdict with its children.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Branch {
@@ -57,7 +60,13 @@ fn one(branch: &Branch, depth: usize) -> String {
     }
     let is_open = depth == 0 || branch.valid != "true";
     let lines = if branch.lines.is_empty() { String::new() } else { format!("<pre>{}</pre>", escape(&branch.lines.join("\n"))) };
-    let children: String = branch.children.iter().map(|child| one(child, depth + 1)).collect();
+    let (holding, others): (Vec<&Branch>, Vec<&Branch>) = branch.children.iter().partition(|child| child.valid == "true");
+    let draw_all = |children: &[&Branch]| String::from_iter(children.iter().map(|child| one(child, depth + 1)));
+    let children = if others.is_empty() || holding.len() <= HOLDING_SHOWN_MAX {
+        draw_all(&others) + &draw_all(&holding)
+    } else {
+        format!("{}<details><summary>{} others hold</summary>{}</details>", draw_all(&others), holding.len(), draw_all(&holding))
+    };
     format!("<details{}><summary>{head}</summary>{lines}{children}</details>", if is_open { " open" } else { "" })
 }
 
