@@ -47,6 +47,7 @@ step "accidents and their undo" simulate SEEDS=800000..800003 ARGS=--operators
 step "partial faults" simulate SEEDS=2000000..2000001 ARGS=--operators
 step "a broken link between two of four survivors" simulate SEEDS=2000031..2000031 ARGS=--operators
 step "clock jumps and late duplicates" simulate SEEDS=3000001..3000001 ARGS=--operators
+step "a wrong clock at a site that doesn't vote" simulate SEEDS=3000016..3000016 ARGS=--operators
 step "a removal at a replaced primary whose disk is full" simulate SEEDS=3000013..3000013 ARGS=--operators
 
 echo "smoke: planted bugs"

@@ -34,6 +34,8 @@ pub trait DurabilityGate: Send + Sync + 'static {
 
     /// Reports whether a majority of the voters has another time than this node.
     fn has_wrong_clock(&self) -> bool;
+    /// Reports whether the set has a failover group in which this site doesn't vote.
+    fn lacks_vote(&self) -> bool;
 
     /// Waits briefly until a secondary has all committed rows of `scope`, at any level. True if none has followed this primary.
     async fn is_replicated(&self, scope: Scope) -> bool;

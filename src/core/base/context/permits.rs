@@ -7,6 +7,7 @@ use crate::base::portable;
 use coffer_raft::ClockStanding;
 use coffer_rules::{Action, PermitError, SiteConditions};
 use coffer_sdk::EngineError;
+use coffer_types::limits::CLOCK_TOLERANCE;
 use coffer_types::{Scope, Timestamp};
 
 /// Time in which the voters compare a clock that has jumped.
@@ -66,7 +67,9 @@ impl NodeContext {
 
     /// Reports whether a majority of the cluster's nodes, or of the failover group, has another time.
     pub fn has_wrong_clock(&self) -> bool {
-        self.is_clock_outvoted() || self.gate().is_some_and(|gate| gate.has_wrong_clock())
+        // No voter probes a site without a vote. Its primary stands for the majority, which would replace a primary with another time.
+        let differs_from_primary = || self.sites().is_ok_and(|sites| sites.clock_skew() > CLOCK_TOLERANCE);
+        self.is_clock_outvoted() || self.gate().is_some_and(|gate| gate.has_wrong_clock() || gate.lacks_vote() && differs_from_primary())
     }
 
     /// Checks that this cluster may change an external system for rows of `scope`. After an outage, waits until it knows that it was not

@@ -147,6 +147,9 @@ pub struct SharedWrites {
     /// Paths of which only uses are spent, with the plaintext that was read, in base64. A primary that ignores them reports a conflict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub counted: Vec<(String, String)>,
+    /// The secondary's wall time, from which it has computed all times of expiry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_ms: Option<u64>,
     pub durability: Durability,
     pub needs_confirmation: bool,
 }

@@ -27,7 +27,7 @@ use coffer_sdk::uses::ChangedRow;
 use coffer_sdk::{EngineError, MountClass};
 use coffer_shipping::RowFilter as _;
 use coffer_storage::ReadView;
-use coffer_types::limits::FAILOVER_POLL_INTERVAL;
+use coffer_types::limits::{CLOCK_TOLERANCE, FAILOVER_POLL_INTERVAL};
 use coffer_types::{RowKey, Secret};
 
 /// Longer than a wait for a failover of the primary's node, or for a confirmation.
@@ -35,6 +35,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
 const COMMITS: &str = "coffer_portable_commits_total";
 const NO_PRIMARY: &str = "this site cannot change portable tokens or leases while it has no primary: use another site";
 const BEHIND: &str = "this site is behind its primary, try again";
+const OTHER_CLOCK: &str = "the clocks of this site and its primary differ by more than five minutes, so it cannot change portable tokens or \
+                           leases: correct the clocks, or use another site";
 
 fn version_of(ciphertext: &[u8]) -> String {
     blake3::hash(ciphertext).to_string()
@@ -48,7 +50,7 @@ impl Sites {
     /// `view` has the rows that `part` has read.
     fn encode_writes(&self, part: SharedPart, view: &dyn ReadView, needs_confirmation: bool) -> Result<SharedWrites, WriteError> {
         let durability = Footprint::current().map(|footprint| footprint.state().level).unwrap_or_default();
-        let mut commit = SharedWrites { durability, needs_confirmation, ..SharedWrites::default() };
+        let mut commit = SharedWrites { time_ms: Some(self.context.now().0), durability, needs_confirmation, ..SharedWrites::default() };
         for key in part.read {
             let stored = view.get(&key).map_err(BarrierError::from)?;
             if let Some(stored) = &stored
@@ -162,6 +164,9 @@ impl Sites {
 
     /// On the primary: commits the writes of the secondary `id`.
     pub async fn commit_for_secondary(&self, id: &str, writes: &mut SharedWrites) -> Result<CommitResult, RequestError> {
+        if writes.time_ms.is_some_and(|time_ms| Duration::from_millis(time_ms.abs_diff(self.context.now().0)) > CLOCK_TOLERANCE) {
+            return Err(EngineError::Unavailable(OTHER_CLOCK.to_owned()).into());
+        }
         let footprint = Footprint::current().filter(|_| self.context.store.capabilities().shared_writes).ok_or(RequestError::NoActive)?;
         self.check_commit(id, writes)?;
         footprint.raise(writes.durability);

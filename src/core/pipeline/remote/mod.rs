@@ -22,6 +22,8 @@ mod revocations;
 mod service;
 mod sites;
 
+#[cfg(test)]
+pub use call::SharedWrites;
 pub use call::{EntityId, PasscodeResult, PasscodeUse, PrimaryCall, ReceivedCall};
 pub use catch_up::CatchUpTime;
 pub use client_index::ClientIndexes;

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::access::lease::TaskOwner;
+use crate::pipeline::remote::{PrimaryCall as _, SharedWrites};
 use coffer_rules::Delegation;
 use coffer_state_machine::{ApplyOutcome, Command, PrimaryState};
 use coffer_types::NamespaceId;
@@ -322,6 +323,21 @@ async fn a_primary_authorizes_again_and_runs_only_what_is_shared() {
     let store = &test.core.context().store;
     assert!(store.get(&shared).unwrap().is_none());
     assert!(store.get(&keys::mount(Scope::Local, &NamespaceId::ROOT, MountClass::Secret, "here")).unwrap().is_some());
+}
+
+#[tokio::test]
+async fn a_primary_commits_nothing_for_a_secondary_with_another_time() {
+    let test = mounted().await;
+    test.take_role(primary()).await;
+    let now_ms = test.core.context().now().0;
+    for (time_ms, expected) in
+        [(Some(now_ms - 299_000), false), (None, false), (Some(now_ms - 301_000), true), (Some(now_ms + 301_000), true)]
+    {
+        let commit = SharedWrites { time_ms, ..SharedWrites::default() }.encode();
+        let response = test.core.pipeline.serve_secondary("b", commit).await;
+        let is_refused = response.is_some_and(|response| response.errors.concat().contains("correct the clocks"));
+        assert_eq!(is_refused, expected, "{time_ms:?}");
+    }
 }
 
 #[tokio::test]

@@ -105,6 +105,11 @@ impl DurabilityGate for SyncGate {
         self.group().is_some_and(|group| group.has_wrong_clock())
     }
 
+    fn lacks_vote(&self) -> bool {
+        let Some(group) = self.group() else { return false };
+        self.policy().config.failover.group.as_ref().is_some_and(|config| !config.voters.contains_key(group.id()))
+    }
+
     fn lacks_primary_lease(&self, scope: Scope) -> bool {
         if !self.may_lose_ownership(scope) {
             return false;
