@@ -198,6 +198,7 @@ impl Detector {
             unreached: silent.chain(&self.measured.unreached).cloned().collect(),
             other_clocks: &self.other_clocks & &self.voters,
             catch_up: self.measured.catch_up.clone(),
+            pending: self.measured.pending.clone(),
         }
     }
 

@@ -12,6 +12,7 @@ const SAMPLES_MAX: usize = 256;
 pub struct CatchUpMeter {
     /// The samples whose end the secondary still lacks, the oldest first.
     samples: VecDeque<LogSample>,
+    has_evidence: bool,
 }
 
 /// The primary's log at one time.
@@ -31,13 +32,21 @@ impl CatchUpMeter {
         if self.samples.len() < SAMPLES_MAX {
             self.samples.push_back(sample);
         }
+        let count = self.samples.len();
         self.samples.retain(|earlier| earlier.end > sample.acknowledged);
+        self.has_evidence |= self.samples.len() < count;
         let Some(oldest) = self.samples.front().filter(|oldest| sample.at.saturating_sub(oldest.at) >= IN_FLIGHT) else {
             return Duration::ZERO;
         };
+        self.has_evidence = true;
         let behind = sample.end.saturating_sub(sample.acknowledged);
         let progress = sample.acknowledged.saturating_sub(oldest.acknowledged).max(1);
         Duration::from_secs(sample.at.saturating_sub(oldest.at).as_secs().saturating_mul(behind) / progress)
+    }
+
+    /// Reports whether the estimate means anything. The first records that the secondary lacks may be in flight, or a backlog.
+    pub fn has_evidence(&self) -> bool {
+        self.has_evidence
     }
 }
 
@@ -50,6 +59,18 @@ mod tests {
         let mut meter = CatchUpMeter::default();
         let sample = |second| LogSample { at: Duration::from_secs(second), end: log(second).0, acknowledged: log(second).1 };
         (0..=10).map(|second| meter.estimate(sample(second)).as_secs()).last().unwrap()
+    }
+
+    #[test]
+    fn a_new_meter_waits_for_an_acknowledgement_or_a_lag() {
+        for (acknowledgements, expected) in [([9, 9, 9], [true; 3]), ([5, 9, 9], [false, true, true]), ([5, 6, 7], [false, false, true])] {
+            let mut meter = CatchUpMeter::default();
+            let evidence = [0, 1, 2].map(|second| {
+                meter.estimate(LogSample { at: Duration::from_secs(second), end: 9, acknowledged: acknowledgements[second as usize] });
+                meter.has_evidence()
+            });
+            assert_eq!(evidence, expected, "{acknowledgements:?}");
+        }
     }
 
     #[test]

@@ -40,5 +40,5 @@ pub use permits::{Action, PermitError, SiteConditions, permits};
 pub use promotion::{
     Candidate, Fencing, MAY_LACK_CONFIRMED, Mandate, PromotionError, PromotionPlan, PromotionWarning, Survey, SyncStatus, plan_promotion,
 };
-pub use readiness::{Delay, Measurements, NotReady, Outlook, Rehearsal, VoterReport};
+pub use readiness::{Delay, Measurements, NotReady, Outlook, Rehearsal, VoterCheck, VoterReport};
 pub use role::{RoleEvent, RoleRejection, transition};

@@ -24,6 +24,22 @@ pub struct Rehearsal {
     pub needs: BTreeSet<VoterId>,
 }
 
+/// A check whose result a voter reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[expect(missing_docs, reason = "the fields of a report describe them")]
+pub enum VoterCheck {
+    Rehearsal,
+    CommitTime,
+    FullPackets,
+    CatchUp,
+}
+
+impl VoterCheck {
+    /// All checks.
+    pub const ALL: [Self; 4] = [Self::Rehearsal, Self::CommitTime, Self::FullPackets, Self::CatchUp];
+}
+
 /// A voter's measurements of itself and of its connections.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -38,6 +54,8 @@ pub struct Measurements {
     pub other_clocks: BTreeSet<VoterId>,
     /// Of the primary: the time that each secondary that is behind needs to catch up.
     pub catch_up: BTreeMap<VoterId, Duration>,
+    /// The checks that have no result yet. Their defaults look like those of a healthy site.
+    pub pending: BTreeSet<VoterCheck>,
 }
 
 /// The latest response of a voter.
@@ -93,6 +111,8 @@ pub enum NotReady {
     Unreached { from: String, to: String },
     #[error("the primary does not respond")]
     PrimaryAway,
+    #[error("{0} has just started or changed its role, and is still measuring")]
+    Measuring(String),
     #[error("writes would pause for more than {}s, because {cause}", limit.as_secs())]
     TooSlow { limit: Duration, cause: Delay },
 }
@@ -129,7 +149,10 @@ impl Outlook {
         let pause = delays.iter().fold(self.timeout, |sum, (time, _)| sum.saturating_add(*time));
         match delays.into_iter().max_by_key(|(time, _)| *time) {
             Some((_, cause)) if pause > limit => Err(NotReady::TooSlow { limit, cause }),
-            _ => Ok(pause),
+            _ => match self.reports.values().find(|report| !report.measurements.pending.is_empty()) {
+                Some(report) => Err(NotReady::Measuring(report.name.clone())),
+                None => Ok(pause),
+            },
         }
     }
 
@@ -299,6 +322,14 @@ mod tests {
         check(THREE, Sync, |outlook| ["s", "t"].into_iter().for_each(|id| refuse(outlook, id)), Err("refused: no quorum"));
         check(THREE, Sync, |outlook| refuse(outlook, "s"), Ok(10_000));
         check(THREE, SyncStrict, |outlook| outlook.state.candidates.extend([("t".into(), Dr)]), Err("two secondaries of each type"));
+    }
+
+    #[test]
+    fn a_check_without_a_result_is_no_evidence() {
+        for (id, pending) in THREE.iter().flat_map(|id| VoterCheck::ALL.map(|pending| (id, pending))) {
+            let start = |outlook: &mut Outlook| report(outlook, id).measurements.pending.extend([pending]);
+            check(THREE, SyncStrict, start, Err(&format!("{id} has just started")));
+        }
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Supervisor;
+use coffer_rules::VoterCheck;
 use coffer_state_machine::{Batch, Command};
 
 /// Interval of checks whether automatic failover is on, and of retries of a commit.
@@ -39,9 +40,13 @@ impl Supervisor {
             // One slow commit is no slow disk, unless it has cost the site its vote.
             let latest = began.elapsed().min(group_timeout);
             let commit_time = if has_withdrawn { latest } else { latest.min(previous) };
+            let has_result = !is_late || !previous.is_zero();
             previous = latest;
             *self.gate.supervision.commit_time.lock() = commit_time;
-            self.gate.group().inspect(|group| group.update_measurements(|measurements| measurements.commit_time = commit_time));
+            if let Some(group) = self.gate.group() {
+                group.update_measurements(|measurements| measurements.commit_time = commit_time);
+                group.set_checked(VoterCheck::CommitTime, has_result);
+            }
             cannot_commit.store(false, Ordering::SeqCst);
             is_overdue.store(false, Ordering::SeqCst);
             self.gate.supervision.wake.notify_one();

@@ -12,7 +12,7 @@ use super::Supervisor;
 use super::tracker::confirming_secondaries;
 use crate::set::protocol::{CallError, SendFullPacket};
 use crate::set::record::members;
-use coffer_rules::{Candidates, CatchUpMeter, LogSample, Outlook, VoterId};
+use coffer_rules::{Candidates, CatchUpMeter, LogSample, Outlook, VoterCheck, VoterId};
 use coffer_sdk::EngineError;
 use coffer_types::WalIndex;
 
@@ -28,6 +28,8 @@ impl Supervisor {
     pub(super) async fn measure_catch_up(&self) {
         let began = Instant::now();
         let mut meters: BTreeMap<VoterId, CatchUpMeter> = BTreeMap::new();
+        // The voter outlasts a promotion.
+        self.gate.group().inspect(|group| group.set_checked(VoterCheck::CatchUp, false));
         loop {
             sleep(SAMPLE_INTERVAL).await;
             let Some(group) = self.gate.group() else { continue };
@@ -40,6 +42,7 @@ impl Supervisor {
                 catch_up.extend((!time.is_zero()).then_some((id, time)));
             }
             group.update_measurements(|measurements| measurements.catch_up = catch_up);
+            group.set_checked(VoterCheck::CatchUp, meters.values().all(CatchUpMeter::has_evidence));
         }
     }
 
@@ -64,12 +67,16 @@ impl Supervisor {
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tick.tick().await;
-            let Some(group) = self.gate.group() else { continue };
+            let Some(group) = self.gate.group().filter(|group| group.has_quorum()) else {
+                tick.reset_after(SAMPLE_INTERVAL);
+                continue;
+            };
             let candidates = group.state().candidates;
             let is_sender = self.is_primary() || candidates.contains_key(group.id());
             let others = candidates.into_iter().filter(|(id, _)| is_sender && id != group.id() && group.reaches(id)).collect();
             let unreached = self.send_full_packets(&others).await.into_iter().filter(|(_, has_arrived)| !has_arrived);
             group.update_measurements(|measurements| measurements.unreached = unreached.map(|(id, _)| id).collect());
+            group.set_checked(VoterCheck::FullPackets, true);
         }
     }
 

@@ -13,6 +13,7 @@ use super::tracker::CandidateTracker;
 use crate::base::{ActiveNodeService, BackgroundTask, StartError};
 use crate::set::record::{own_identity, read_voter, write_voter};
 use coffer_failover::{Envelope, Group, GroupConfig, Host, Response, SiteReport, StoredGroup, VoterService};
+use coffer_rules::VoterCheck;
 use coffer_sdk::EngineError;
 use coffer_types::{Term, Timestamp};
 
@@ -164,7 +165,10 @@ impl Supervisor {
         let stored = read_voter(&mut txn)?;
         let group = Group::start(id, config.clone(), identity, stored, Arc::new(SiteHost(self.clone())), self.voter_client.clone());
         let group = group.await.map_err(EngineError::Unavailable)?;
-        group.update_measurements(|measurements| measurements.commit_time = *self.gate.supervision.commit_time.lock());
+        group.update_measurements(|measurements| {
+            measurements.commit_time = *self.gate.supervision.commit_time.lock();
+            measurements.pending = VoterCheck::ALL.into();
+        });
         self.gate.supervision.group.store(Some(group.clone()));
         tracing::info!("started the voter of the failover group");
         Ok(group)

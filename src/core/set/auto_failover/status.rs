@@ -12,7 +12,7 @@ use super::Supervisor;
 use crate::set::peers::Peers;
 use crate::set::record::{Member, members};
 use coffer_failover::Group;
-use coffer_rules::{Mandate, NotReady, Rehearsal, Survey, plan_promotion};
+use coffer_rules::{Mandate, NotReady, Rehearsal, Survey, VoterCheck, plan_promotion};
 use coffer_sdk::EngineError;
 
 const REHEARSAL_INTERVAL: Duration = Duration::from_millis(500);
@@ -58,6 +58,7 @@ impl Supervisor {
             if let Some(group) = self.gate.group() {
                 let refused = |error: EngineError| Rehearsal { obstacle: Some(error.to_string()), ..Rehearsal::default() };
                 group.set_rehearsal(self.rehearse_promotion(&group).await.unwrap_or_else(refused));
+                group.set_checked(VoterCheck::Rehearsal, true);
             }
             sleep(REHEARSAL_INTERVAL).await;
         }

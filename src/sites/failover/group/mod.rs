@@ -20,7 +20,7 @@ use crate::network::Network;
 use crate::store::Store;
 use crate::{GroupConfig, GroupState, Rank, SiteReport, StoredGroup, Types, VoterClient, VoterId, Voters};
 use coffer_crypto::cert::PeerCredentials;
-use coffer_rules::{Measurements, Outlook, Rehearsal};
+use coffer_rules::{Measurements, Outlook, Rehearsal, VoterCheck};
 use coffer_types::Timestamp;
 
 /// Time for a save in flight at a shutdown. It would conflict with the first save of the next voter.
@@ -145,6 +145,13 @@ impl Group {
     /// Reports the host's measurements to all voters. The voter adds those of its probes.
     pub fn update_measurements(&self, update: impl FnOnce(&mut Measurements)) {
         update(&mut self.detector.lock().measured);
+    }
+
+    /// Reports to all voters whether `check` has a result. Call it after the result is stored.
+    pub fn set_checked(&self, check: VoterCheck, has_result: bool) {
+        let pending = &mut self.detector.lock().measured.pending;
+        pending.remove(&check);
+        pending.extend((!has_result).then_some(check));
     }
 
     /// Reports whether a majority of the voters agrees on another time than that of this site.
