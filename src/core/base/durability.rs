@@ -1,5 +1,7 @@
 //! Durability across sites: the gate that writes pass. Not here: the implementation (`set::gate`).
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 
@@ -34,6 +36,10 @@ pub trait DurabilityGate: Send + Sync + 'static {
 
     /// Reports whether a majority of the voters has another time than this node.
     fn has_wrong_clock(&self) -> bool;
+
+    /// Reports whether the voters have not yet confirmed a clock that has jumped `since_jump` ago. False if this node runs no voter.
+    fn awaits_clock_vote(&self, since_jump: Duration) -> bool;
+
     /// Reports whether the set has a failover group in which this site doesn't vote.
     fn lacks_vote(&self) -> bool;
 

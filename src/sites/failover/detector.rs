@@ -230,6 +230,13 @@ impl Detector {
         disagreements().any(|(_, others)| others.contains(id)) && is_outvoted(id, self.voters.len(), &disagreements().collect())
     }
 
+    /// Reports whether a majority has had the time of the voter `id` in probes that were sent at `time` or later.
+    pub fn has_confirmed_clock(&self, id: &str, time: Instant) -> bool {
+        let agrees =
+            |voter: &&VoterId| self.response_since(voter, time).is_some_and(|status| !status.measurements.other_clocks.contains(id));
+        self.voters.iter().filter(agrees).count() * 2 > self.voters.len()
+    }
+
     /// The time of a vote at the slowest voter. A primary whose commits take longer than half the timeout leaves the group.
     pub fn vote_time(&self) -> Duration {
         let slowest = self.responding().map(|(_, status)| status.measurements.commit_time).max().unwrap_or_default();
@@ -298,6 +305,20 @@ mod tests {
     use super::*;
 
     const HOUR: Duration = Duration::from_secs(3600);
+
+    #[test]
+    fn only_later_probes_of_a_majority_confirm_a_clock() {
+        let jumped_at = Instant::now() + HOUR;
+        for (sent, differs, expected) in [(jumped_at, false, true), (jumped_at, true, false), (jumped_at - HOUR, false, false)] {
+            let mut detector = Detector::new(HOUR, GroupState::default());
+            detector.voters = ["a", "b", "c"].map(VoterId::from).into();
+            let mut status = detector.status(SiteReport::Ineligible, None);
+            detector.record("a", jumped_at, Some(status.clone()));
+            status.measurements.other_clocks.extend(differs.then(|| "a".into()));
+            detector.record("b", sent, Some(status));
+            assert_eq!(detector.has_confirmed_clock("a", jumped_at), expected, "{differs}");
+        }
+    }
 
     #[test]
     fn a_voter_that_returns_counts_the_cooldown_from_the_failover() {

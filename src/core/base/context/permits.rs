@@ -10,7 +10,7 @@ use coffer_sdk::EngineError;
 use coffer_types::limits::CLOCK_TOLERANCE;
 use coffer_types::{Scope, Timestamp};
 
-/// Time in which the voters compare a clock that has jumped.
+/// Time in which the nodes of a cluster, or a site and its primary, compare a clock that has jumped.
 const CLOCK_VOTE_TIME: Duration = Duration::from_secs(3);
 const WRONG_CLOCK: &str = "the clock of this site has jumped or differs from the others: renew at another site";
 const NO_SECONDARY: &str = "no secondary is in sync, so a failover would lose the new credential. The rotation is retried: bring a \
@@ -40,9 +40,11 @@ impl NodeContext {
         self.clock.since_jump().is_some() || self.raft.clock_standing() != ClockStanding::Agreed || self.has_wrong_clock()
     }
 
-    /// Reports whether a majority of the voters has another time, or may be about to report that. Then another site should judge expiry.
+    /// Reports whether a majority of the voters has another time, or has not confirmed a jump. Then another site should judge expiry.
     pub fn may_have_wrong_clock(&self) -> bool {
-        self.clock.since_jump().is_some_and(|time| time < CLOCK_VOTE_TIME) || self.has_wrong_clock()
+        let is_unconfirmed =
+            |since_jump| since_jump < CLOCK_VOTE_TIME || self.gate().is_some_and(|gate| gate.awaits_clock_vote(since_jump));
+        self.clock.since_jump().is_some_and(is_unconfirmed) || self.has_wrong_clock()
     }
 
     /// Returns the time from which a renewal of the token or lease `id` counts. `renewed_ms` is that of the last one.

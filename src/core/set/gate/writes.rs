@@ -105,6 +105,10 @@ impl DurabilityGate for SyncGate {
         self.group().is_some_and(|group| group.has_wrong_clock())
     }
 
+    fn awaits_clock_vote(&self, since_jump: Duration) -> bool {
+        self.group().is_some_and(|group| !group.has_confirmed_clock(since_jump))
+    }
+
     fn lacks_vote(&self) -> bool {
         let Some(group) = self.group() else { return false };
         self.policy().config.failover.group.as_ref().is_some_and(|config| !config.voters.contains_key(group.id()))

@@ -159,6 +159,11 @@ impl Group {
         self.detector.lock().is_outvoted(&self.id)
     }
 
+    /// Reports whether a majority of the voters has had the time of this site, in probes that are younger than `age`.
+    pub fn has_confirmed_clock(&self, age: Duration) -> bool {
+        Instant::now().checked_sub(age).is_some_and(|time| self.detector.lock().has_confirmed_clock(&self.id, time))
+    }
+
     /// Reports to all voters whether this site could be promoted without the primary.
     pub fn set_rehearsal(&self, rehearsal: Rehearsal) {
         self.detector.lock().rehearsal = rehearsal;
