@@ -70,6 +70,19 @@ fn the_admin_socket_returns_the_state_and_sets_the_clock() {
 }
 
 #[test]
+fn a_token_that_only_looks_expired_is_revoked() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(folder.path(), "jump", 1);
+    let (node, root) = (cluster.active(), &cluster.root);
+    let [spared, revoked] =
+        [(); 2].map(|()| node.put_ok("auth/token/create", root, &json!({ "ttl": "1h" }))["auth"]["client_token"].take());
+    assert_eq!(node.chaos("clock offset 7200000"), "ok");
+    node.put_ok("auth/token/revoke", root, &json!({ "token": revoked }));
+    assert_eq!(node.chaos("clock offset 0"), "ok");
+    assert_eq!([spared, revoked].map(|token| node.get("auth/token/lookup-self", token.as_str().unwrap()).unwrap().0), [200, 403]);
+}
+
+#[test]
 fn a_node_that_starts_with_a_wrong_clock_revokes_nothing_and_steps_down() {
     let folder = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::start(folder.path(), "clock", 3);

@@ -511,11 +511,16 @@ impl TokenApi {
         Ok(Reply { body: Body::Auth(Box::new(auth_block(text, &found.entry, entity, call.now))), warnings, ..Reply::default() })
     }
 
+    fn named_for_revocation(&self, call: &Call<'_>, txn: &mut Txn, by: TokenSelector) -> Result<Option<ValidToken>, EngineError> {
+        let call = Call { now: self.tokens.revocation_time(call.now), ..*call };
+        Ok(self.named(&call, txn, by)?.map(|(token, _)| token))
+    }
+
     fn revoke_orphan(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-        match self.named(call, txn, TokenSelector::Field)? {
+        match self.named_for_revocation(call, txn, TokenSelector::Field)? {
             None => Err(EngineError::invalid("token to revoke not found")),
-            Some((found, _)) if found.entry.is_batch => Err(EngineError::invalid("batch tokens cannot be revoked")),
-            Some((found, _)) => {
+            Some(found) if found.entry.is_batch => Err(EngineError::invalid("batch tokens cannot be revoked")),
+            Some(found) => {
                 self.tokens.revoke_orphan(txn, &found.key, call.now)?;
                 Ok(Reply::empty())
             }
@@ -523,11 +528,11 @@ impl TokenApi {
     }
 
     fn revoke(&self, call: &Call<'_>, txn: &mut Txn, by: TokenSelector) -> Result<Reply, EngineError> {
-        match self.named(call, txn, by)? {
+        match self.named_for_revocation(call, txn, by)? {
             None if by == TokenSelector::Accessor => Ok(Reply::empty().warn("No token found with this accessor")),
             None => Ok(Reply::empty()),
-            Some((found, _)) if found.entry.is_batch => Err(EngineError::invalid("batch tokens cannot be revoked")),
-            Some((found, _)) => {
+            Some(found) if found.entry.is_batch => Err(EngineError::invalid("batch tokens cannot be revoked")),
+            Some(found) => {
                 self.tokens.revoke(txn, &found.key, call.now)?;
                 Ok(Reply::empty())
             }

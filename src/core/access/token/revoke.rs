@@ -11,6 +11,11 @@ use coffer_types::{KeyPrefix, Timestamp};
 const MARKED_MAX: usize = 400;
 
 impl TokenStore {
+    /// Returns the time at which a revocation looks its token up. By a clock that is ahead, a valid token would look expired.
+    pub fn revocation_time(&self, now: Timestamp) -> Timestamp {
+        if self.ctx.is_clock_in_doubt() { Timestamp(0) } else { now }
+    }
+
     /// Revokes the token `key` with its descendants. Does nothing if it doesn't exist.
     ///
     /// # Errors
