@@ -51,6 +51,9 @@ impl GroupConfig {
     /// The number of round trips that `timeout` must cover. A probe has two fifths of it, and may need a hedge, TCP, TLS and its request.
     pub const ROUND_TRIPS_PER_TIMEOUT: u32 = 12;
 
+    /// A shorter `timeout` doesn't shorten those of Raft.
+    pub(crate) const RAFT_TIMEOUT_MIN: Duration = Duration::from_secs(2);
+
     /// Reports whether a voter has the certificate with this `fingerprint`.
     pub fn knows_certificate(&self, fingerprint: &str) -> bool {
         self.voters.values().any(|voter| voter.fingerprints.contains(fingerprint))
@@ -63,7 +66,7 @@ impl GroupConfig {
 
     /// A lost leader is replaced within `timeout`, so the election of a primary doesn't wait for that.
     pub(crate) fn raft(&self) -> openraft::Config {
-        let budget = u64::from(u32::try_from(self.timeout.as_millis() / 2).unwrap_or(u32::MAX)).max(1000);
+        let budget = u64::from(u32::try_from(self.timeout.max(Self::RAFT_TIMEOUT_MIN).as_millis() / 2).unwrap_or(u32::MAX));
         openraft::Config {
             cluster_name: self.id.clone(),
             heartbeat_interval: budget / 5,

@@ -10,7 +10,7 @@ use openraft::alias::LogIdOf;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::{GroupState, SecondaryKind, Types, VoterId};
+use crate::{GroupConfig, GroupState, SecondaryKind, Types, VoterId};
 use coffer_rules::{Measurements, Outlook, Rehearsal, VoterReport, is_outvoted};
 
 /// After a pause of this process, the probe in flight fails although the primary may work.
@@ -207,7 +207,7 @@ impl Detector {
     }
 
     /// Returns the input of the rule of readiness.
-    pub fn outlook(&self, name_of: impl Fn(&VoterId) -> String) -> Outlook {
+    pub fn outlook(&self, cooldown: Duration, name_of: impl Fn(&VoterId) -> String) -> Outlook {
         let report = |(id, status): (&VoterId, &VoterStatus)| {
             (id.clone(), VoterReport { name: name_of(id), rehearsal: status.rehearsal.clone(), measurements: status.measurements.clone() })
         };
@@ -221,6 +221,8 @@ impl Detector {
             succession,
             timeout: self.timeout,
             turn: self.turn(),
+            cooldown_left: self.cooldown_left(cooldown),
+            round_trip_max: self.timeout.max(GroupConfig::RAFT_TIMEOUT_MIN) / GroupConfig::ROUND_TRIPS_PER_TIMEOUT,
         }
     }
 
@@ -283,11 +285,15 @@ impl Detector {
         vacant_for >= delay
     }
 
+    fn cooldown_left(&self, cooldown: Duration) -> Duration {
+        self.failed_over_at.map_or(Duration::ZERO, |at| cooldown.saturating_sub(at.elapsed()))
+    }
+
     fn is_vacant(&self, cooldown: Duration) -> bool {
         if self.state.election.is_some() {
             return self.has_quorum();
         }
-        let has_cooled_down = self.failed_over_at.is_none_or(|at| at.elapsed() >= cooldown);
+        let has_cooled_down = self.cooldown_left(cooldown).is_zero();
         has_cooled_down && self.is_majority(|status| status.suspects_primary && status.state.version == self.state.version)
     }
 

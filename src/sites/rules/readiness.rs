@@ -84,6 +84,10 @@ pub struct Outlook {
     pub timeout: Duration,
     /// The time that a candidate has before the next one runs.
     pub turn: Duration,
+    /// The time until the last failover allows another one.
+    pub cooldown_left: Duration,
+    /// The longest round trip at which the group's heartbeats arrive in time.
+    pub round_trip_max: Duration,
 }
 
 /// The reason why the loss of the primary would not be repaired in time.
@@ -109,6 +113,8 @@ pub enum NotReady {
     NoSpareSecondary,
     #[error("{from} can't call {to}, or its large packets are lost. Check firewalls and the MTU")]
     Unreached { from: String, to: String },
+    #[error("a round trip from {0} takes {1:.1?}, which is too long for an election. Raise failover_timeout to twelve round trips")]
+    TooDistant(String, Duration),
     #[error("the primary does not respond")]
     PrimaryAway,
     #[error("{0} has just started or changed its role, and is still measuring")]
@@ -131,6 +137,8 @@ pub enum Delay {
     Comparison(String),
     #[error("{0} would run first, and can't take over")]
     Turn(String),
+    #[error("the failover_cooldown of the last failover still runs")]
+    Cooldown,
 }
 
 /// The parts of a pause after the failover timeout.
@@ -170,14 +178,14 @@ impl Outlook {
 
     fn delays(&self, level: Durability) -> Result<Delays, NotReady> {
         self.check_voters(level)?;
-        let mut turns = Delays::new();
+        let mut waits = vec![(self.cooldown_left.saturating_sub(self.timeout), Delay::Cooldown)];
         let mut obstacle = None;
         for id in &self.succession {
             match self.takeover(id, level) {
-                Ok(delays) => return Ok([turns, delays].concat()),
+                Ok(delays) => return Ok([waits, delays].concat()),
                 Err(error) => drop(obstacle.get_or_insert(error)),
             }
-            turns.push((self.turn, Delay::Turn(self.reports[id].name.clone())));
+            waits.push((self.turn, Delay::Turn(self.reports[id].name.clone())));
         }
         Err(obstacle.unwrap_or(NotReady::CandidatesAway))
     }
@@ -202,6 +210,11 @@ impl Outlook {
             return Err(NotReady::NoSpareSecondary);
         }
         // Any survivor may lead the group, or run first.
+        if let Some(report) =
+            self.survivors().map(|id| &self.reports[id]).find(|report| report.measurements.round_trip > self.round_trip_max)
+        {
+            return Err(NotReady::TooDistant(report.name.clone(), report.measurements.round_trip));
+        }
         let mut pairs = self.survivors().flat_map(|from| self.survivors().map(move |to| (from, to)));
         match pairs.find(|(from, to)| self.reports[*from].measurements.unreached.contains(*to)) {
             Some((from, to)) => Err(NotReady::Unreached { from: self.reports[from].name.clone(), to: self.reports[to].name.clone() }),
@@ -287,6 +300,8 @@ mod tests {
             succession,
             timeout: millis(5000),
             turn: millis(5000),
+            cooldown_left: Duration::ZERO,
+            round_trip_max: millis(416),
         }
     }
 
@@ -322,6 +337,18 @@ mod tests {
         check(THREE, Sync, |outlook| ["s", "t"].into_iter().for_each(|id| refuse(outlook, id)), Err("refused: no quorum"));
         check(THREE, Sync, |outlook| refuse(outlook, "s"), Ok(10_000));
         check(THREE, SyncStrict, |outlook| outlook.state.candidates.extend([("t".into(), Dr)]), Err("two secondaries of each type"));
+    }
+
+    #[test]
+    fn the_settings_must_allow_a_takeover_in_time() {
+        let apart =
+            |ms| move |outlook: &mut Outlook| outlook.reports.values_mut().for_each(|report| report.measurements.round_trip = millis(ms));
+        check(THREE, SyncStrict, apart(400), Ok(7800));
+        check(THREE, SyncStrict, apart(450), Err("Raise failover_timeout"));
+        check(FIVE, SyncStrict, |outlook| report(outlook, "v").measurements.round_trip = millis(900), Err("from v takes 900.0ms"));
+        for (ms, expected) in [(4000, Ok(5000)), (9000, Ok(9000)), (60_000, Err("failover_cooldown"))] {
+            check(THREE, SyncStrict, |outlook| outlook.cooldown_left = millis(ms), expected);
+        }
     }
 
     #[test]

@@ -86,7 +86,8 @@ impl Supervisor {
         let is_blocked = &self.gate.supervision.is_blocked;
         loop {
             sleep(SAMPLE_INTERVAL).await;
-            let outlook = self.gate.group().filter(|_| self.is_primary()).map(|group| group.outlook());
+            let outlook =
+                self.gate.group().filter(|_| self.is_primary()).map(|group| group.outlook(self.gate.policy().config.failover.cooldown));
             let Some(outlook) = outlook.filter(Outlook::is_primary_dispensable) else { continue };
             while self.is_blocked(&outlook.state.candidates).await {
                 if !is_blocked.swap(true, Ordering::SeqCst) {

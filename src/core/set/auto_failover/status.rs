@@ -49,7 +49,8 @@ impl Supervisor {
 
     /// Returns how long writes would pause if the primary's site were lost now. The limit is the time for which logins are held.
     fn expected_pause(&self, group: &Group) -> Result<Duration, NotReady> {
-        group.outlook().expected_pause(self.gate.policy().config.durability, self.gate.failover_time())
+        let config = &self.gate.policy().config;
+        group.outlook(config.failover.cooldown).expected_pause(config.durability, self.gate.failover_time())
     }
 
     /// Plans this cluster's promotion as if the primary were lost, for the status of all sites. Runs until it is dropped.

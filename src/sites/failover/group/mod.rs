@@ -137,9 +137,9 @@ impl Group {
     }
 
     /// The latest reports of the voters.
-    pub fn outlook(&self) -> Outlook {
+    pub fn outlook(&self, cooldown: Duration) -> Outlook {
         let voters = self.voters();
-        self.detector().outlook(|id| voters.get(id).map_or(id, |voter| &voter.name).clone())
+        self.detector().outlook(cooldown, |id| voters.get(id).map_or(id, |voter| &voter.name).clone())
     }
 
     /// Reports the host's measurements to all voters. The voter adds those of its probes.
