@@ -22,6 +22,9 @@ pub struct Rehearsal {
     pub obstacle: Option<String>,
     /// The voters without which it would be refused.
     pub needs: BTreeSet<VoterId>,
+    /// Whether its own copy is filtered or being repaired, and so proves nothing to another candidate.
+    #[serde(default)]
+    pub lacks_copy: bool,
 }
 
 /// A check whose result a voter reports.
@@ -226,14 +229,18 @@ impl Outlook {
         self.reports.keys().filter(|id| **id != self.state.primary)
     }
 
-    /// A voter that the rehearsal needs may have been lost since.
+    /// A rehearsal assumes that the voters it needs respond, and have a complete copy.
     fn check_promotion(&self, id: &VoterId) -> Result<(), NotReady> {
         let rehearsal = &self.reports[id].rehearsal;
-        match &rehearsal.obstacle {
-            Some(reason) => Err(NotReady::Unpromotable(reason.clone())),
-            None if rehearsal.needs.iter().all(|needed| self.reports.contains_key(needed)) => Ok(()),
-            None => Err(NotReady::Unpromotable("it needs an in-sync site that does not respond".to_owned())),
-        }
+        let obstacle_at = |needed| match self.reports.get(needed) {
+            None => Some("it needs an in-sync site that does not respond".to_owned()),
+            Some(report) => report.rehearsal.lacks_copy.then(|| format!("it needs {}, whose copy is being repaired", report.name)),
+        };
+        rehearsal
+            .obstacle
+            .clone()
+            .or_else(|| rehearsal.needs.iter().find_map(obstacle_at))
+            .map_or(Ok(()), |reason| Err(NotReady::Unpromotable(reason)))
     }
 
     /// Returns the delays if `successor` takes over with the fastest sites that suffice.
@@ -349,6 +356,17 @@ mod tests {
         for (ms, expected) in [(4000, Ok(5000)), (9000, Ok(9000)), (60_000, Err("failover_cooldown"))] {
             check(THREE, SyncStrict, |outlook| outlook.cooldown_left = millis(ms), expected);
         }
+    }
+
+    #[test]
+    fn a_promotion_gets_no_proof_from_a_site_that_is_being_repaired() {
+        let repair = |outlook: &mut Outlook| {
+            for id in ["s", "t", "u"] {
+                report(outlook, id).rehearsal.needs.insert("v".into());
+            }
+            report(outlook, "v").rehearsal = Rehearsal { obstacle: Some("interrupted".into()), lacks_copy: true, ..Rehearsal::default() };
+        };
+        check(FIVE, Sync, repair, Err("it needs v, whose copy is being repaired"));
     }
 
     #[test]

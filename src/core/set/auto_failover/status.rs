@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::Supervisor;
+use crate::set::controller::Controller;
 use crate::set::peers::Peers;
 use crate::set::record::{Member, members};
 use coffer_failover::Group;
@@ -58,7 +59,10 @@ impl Supervisor {
         loop {
             if let Some(group) = self.gate.group() {
                 let refused = |error: EngineError| Rehearsal { obstacle: Some(error.to_string()), ..Rehearsal::default() };
-                group.set_rehearsal(self.rehearse_promotion(&group).await.unwrap_or_else(refused));
+                let rehearsal = self.rehearse_promotion(&group).await.unwrap_or_else(refused);
+                let site = &self.follower().site;
+                let lacks_copy = site.begin().and_then(|mut txn| site.log_tip(&mut txn)).is_err();
+                group.set_rehearsal(Rehearsal { lacks_copy, ..rehearsal });
                 group.set_checked(VoterCheck::Rehearsal, true);
             }
             sleep(REHEARSAL_INTERVAL).await;
@@ -72,7 +76,7 @@ impl Supervisor {
         if group.has_wrong_clock() {
             return Err(EngineError::Unavailable("its clock differs from those of the other sites".to_owned()));
         }
-        let controller = if self.dr.site.role().is_secondary() { &self.dr } else { &self.performance };
+        let controller = self.follower();
         let site = &controller.site;
         let state = group.state();
         let mut survivors = members(&mut site.begin()?, site.log)?;
@@ -94,6 +98,11 @@ impl Supervisor {
             }
         }
         Ok(rehearsal)
+    }
+
+    /// Returns the controller of the role in which this cluster would be promoted.
+    fn follower(&self) -> &Controller {
+        if self.dr.site.role().is_secondary() { &self.dr } else { &self.performance }
     }
 
     fn voting_group(&self) -> Option<Arc<Group>> {
