@@ -73,7 +73,10 @@ impl Sites {
     /// With the status of all sites.
     pub async fn wait_until_healed(&self) -> Result<usize, String> {
         let began = self.now();
-        while self.now() < began + STEP_TIMEOUT {
+        // A site may have to copy the backlog again, through its thin line.
+        let rate = self.script.locations.iter().filter_map(|location| location.bytes_per_second).min();
+        let copy_time = Duration::from_secs(rate.map_or(0, |rate| self.ledger().backlog_bytes / rate));
+        while self.now() < began + STEP_TIMEOUT + copy_time {
             if self.now() > began + BUSY_HEALING_TIME {
                 self.ledger().rest_until = self.now() + Duration::from_secs(3);
             }

@@ -89,6 +89,8 @@ pub struct Snapshot {
 pub struct Ledger {
     /// Until when the clients that write all the time rest.
     pub rest_until: Duration,
+    /// Size of the large secrets that were written during partial faults.
+    pub backlog_bytes: u64,
     pub root_tokens: Vec<String>,
     /// The mounts that an acknowledged accident has damaged, each with the accessor of its script.
     pub accidents: Vec<(String, String)>,

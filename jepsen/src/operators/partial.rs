@@ -33,6 +33,7 @@ impl Sites {
         let mut backlog = JoinSet::new();
         for number in 0..rng.below(BACKLOG_SECRETS) {
             let (sites, body) = (self.clone(), json!({ "data": { "value": "x".repeat(BACKLOG_SECRET_BYTES) } }));
+            self.ledger().backlog_bytes += BACKLOG_SECRET_BYTES as u64;
             backlog.spawn(async move { sites.post(primary, &format!("register/data/backlog-{number}"), body).await });
         }
         sleep(REPORT_AGE + Duration::from_millis(rng.below(10_000))).await;
