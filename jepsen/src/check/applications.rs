@@ -11,8 +11,9 @@
 //!
 //! A call names its token in `:token`. It has `:promised true` if the proxy promises a pause instead of an error.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::failover::PAUSE_MAX;
 use super::register;
 use super::verdict::Verdict;
 use crate::core::{Call, History, InvalidOperation, Op, Outcome, Value, calls};
@@ -28,9 +29,36 @@ const WITNESS_LINES_MAX: usize = 20;
 /// If the lines are no calls.
 pub fn check(history: &History) -> Result<Verdict, InvalidOperation> {
     let calls = calls(history)?;
-    let secrets = History::from_ops(history.ops.iter().filter(|op| op.f == "read" || op.f == "write").cloned());
+    let secrets = History::from_ops(without_outage_reads(history)?.ops.into_iter().filter(|op| op.f == "read" || op.f == "write"));
     let secrets = Verdict { name: "secrets".to_owned(), ..register::check(&secrets)? };
     Ok(Verdict::all("applications", vec![secrets, tokens(&calls), revocations(&calls), secret_ids(&calls), leases(history, &calls)]))
+}
+
+/// Omits the reads for which a proxy may return older data: once a call has waited for as long as a failover may take, the proxy accepts
+/// what the reachable sites have, until its next write. Reads with `X-Coffer-Consistency` always stay.
+///
+/// # Errors
+/// If the lines are no calls.
+pub fn without_outage_reads(history: &History) -> Result<History, InvalidOperation> {
+    let calls = calls(history)?;
+    let ended = || calls.iter().filter_map(|call| Some((call, call.end?)));
+    let outages = Vec::from_iter(ended().filter_map(|(call, end)| {
+        let began = Some(call.invoke.time + PAUSE_MAX.as_secs() * SECOND).filter(|began| *began <= end.time)?;
+        let writes = ended().filter(|(write, _)| write.f() == "write" && write.outcome == Outcome::Ok);
+        let later = writes.filter(|(write, _)| write.invoke.cluster == call.invoke.cluster && write.invoke.time > end.time);
+        Some((&call.invoke.cluster, began, later.map(|(_, end)| end.time).min().unwrap_or(u64::MAX)))
+    }));
+    let is_omitted = |(read, end): &(&Call<'_>, &Op)| {
+        let overlaps =
+            |(proxy, began, ended): &(_, u64, u64)| *proxy == &read.invoke.cluster && *began <= end.time && read.invoke.time <= *ended;
+        read.f() == "read" && is_promised(read) && outages.iter().any(overlaps)
+    };
+    let omitted = BTreeSet::from_iter(ended().filter(is_omitted).flat_map(|(read, end)| [read.invoke.index, end.index]));
+    Ok(History::from_ops(history.ops.iter().filter(|op| !omitted.contains(&op.index)).cloned()))
+}
+
+fn is_promised(call: &Call<'_>) -> bool {
+    call.extra("promised").and_then(Value::as_bool) == Some(true)
 }
 
 /// Checks that no promised call has failed. That holds only while one total fault follows another.
@@ -39,7 +67,7 @@ pub fn check(history: &History) -> Result<Verdict, InvalidOperation> {
 /// If the lines are no calls.
 pub fn responses(history: &History) -> Result<Verdict, InvalidOperation> {
     let calls = calls(history)?;
-    let promised = calls.iter().filter(|call| call.extra("promised").and_then(Value::as_bool) == Some(true));
+    let promised = calls.iter().filter(|call| is_promised(call));
     Ok(judge("responses", "reads, renewals and logins succeeded", promised.map(|call| violation(call, call.outcome != Outcome::Ok))))
 }
 

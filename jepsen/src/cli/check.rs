@@ -40,6 +40,7 @@ enum Peer {
 
 fn run_porcupine(history: &History) -> Result<Verdict, String> {
     let file = tempfile::NamedTempFile::new().map_err(|error| format!("create a file for Porcupine: {error}"))?;
+    let history = crate::check::applications::without_outage_reads(history).map_err(|error| error.to_string())?;
     history.write(file.path(), Format::Jsonl).map_err(|error| error.to_string())?;
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("peers/porcupine/Cargo.toml");
     let mut command = Command::new("cargo");
