@@ -76,6 +76,7 @@ impl Sites {
         let mut rng = Rng::new(self.script.seed).fork("credentials");
         loop {
             sleep(Duration::from_millis(rng.between(2000, 8000))).await;
+            self.rest().await;
             let Some(site) = self.pick_for_client(&mut rng) else { continue };
             let sites = self.clone();
             tokio::spawn(async move {

@@ -42,6 +42,7 @@ impl Sites {
         let mut rng = Rng::new(self.script.seed).fork("root credential");
         loop {
             sleep(Duration::from_millis(rng.between(500, 6000))).await;
+            self.rest().await;
             if let Some(site) = self.pick_for_client(&mut rng) {
                 self.post(site, ROTATE, json!({})).await;
             }
