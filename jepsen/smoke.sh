@@ -46,6 +46,7 @@ step "a DR failover and back" simulate SEEDS=600021..600021 ARGS=--operators
 step "accidents and their undo" simulate SEEDS=800000..800003 ARGS=--operators
 step "partial faults" simulate SEEDS=2000000..2000001 ARGS=--operators
 step "a broken link between two of four survivors" simulate SEEDS=2000031..2000031 ARGS=--operators
+step "a successor whose disk is slower than a vote may be" simulate SEEDS=2000188..2000188 ARGS=--operators
 step "clock jumps and late duplicates" simulate SEEDS=3000001..3000001 ARGS=--operators
 step "a wrong clock at a site that doesn't vote" simulate SEEDS=3000016..3000016 ARGS=--operators
 step "a removal at a replaced primary whose disk is full" simulate SEEDS=3000013..3000013 ARGS=--operators

@@ -13,7 +13,7 @@ const ROUND_TRIPS: u32 = 7;
 /// Further round trips in which a DR secondary compares its data with a promoted one, and gets that one's keys.
 const COMPARISON_ROUND_TRIPS: u32 = 32;
 /// Commits of the slowest site that takes part, in that time. They include votes that time out and are repeated.
-const COMMITS: u32 = 20;
+const COMMITS: u32 = 30;
 
 /// The result of planning a voter's promotion as if the primary were lost.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -390,8 +390,8 @@ mod tests {
     #[test]
     fn a_slow_site_counts_if_the_takeover_needs_it() {
         let slow = |id, ms| move |outlook: &mut Outlook| report(outlook, id).measurements.commit_time = millis(ms);
-        check(THREE, SyncStrict, slow("t", 350), Ok(12_000));
-        check(THREE, SyncStrict, slow("t", 400), Err("more than 12s, because a commit at t takes 400.0ms"));
+        check(THREE, SyncStrict, slow("t", 200), Ok(11_000));
+        check(THREE, SyncStrict, slow("t", 250), Err("more than 12s, because a commit at t takes 250.0ms"));
         check(THREE, SyncStrict, slow("p", 1000), Ok(5000));
         check(FIVE, Async, slow("t", 1000), Ok(5000));
         check(THREE, Async, |outlook| report(outlook, "s").measurements.round_trip = millis(300), Ok(7100));
