@@ -75,6 +75,16 @@ fn a_history_of_several_workloads_is_judged_by_each_of_its_checkers() {
 }
 
 #[test]
+fn a_note_for_a_workload_that_did_not_run_gets_no_verdict() {
+    let folder = tempfile::tempdir().expect("a folder for this test");
+    let text = r#"{:type :invoke, :process 0, :f :write, :value [1 [nil 5]], :workload "register"}
+{:type :info, :process :nemesis, :f :clock, :value 7200, :workload "lease"}
+{:type :ok, :process 0, :f :write, :value [1 [1 5]], :workload "register"}
+"#;
+    check(&["check", &written(&folder, "history.edn", text)], 0, "true");
+}
+
+#[test]
 fn a_failing_history_is_shrunk_to_a_file_that_fails() {
     let folder = tempfile::tempdir().expect("a folder for this test");
     let mut text = String::new();

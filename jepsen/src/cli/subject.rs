@@ -7,9 +7,9 @@ use std::time::Duration;
 use clap::Args;
 
 use super::BAD_INPUT;
-use crate::check::Valid;
 use crate::check::compose::{NAMED, NamedChecker, for_workload, named};
 use crate::check::wgl::Limits;
+use crate::check::{Valid, failover};
 use crate::core::{History, InvalidOperation, calls};
 
 /// A history with its checkers.
@@ -74,7 +74,9 @@ impl Subject {
             let cases = self.model.iter().map(|name| Ok(Case { history: history.clone(), named: of(name)? }));
             return cases.collect();
         }
-        let workloads = history.workloads();
+        // A fault leaves its notes for a workload even if that doesn't run. Only `failover` has no clients.
+        let mut workloads = history.workloads();
+        workloads.retain(|workload| *workload == failover::WORKLOAD || history.has_clients_of(workload));
         if !workloads.is_empty() {
             let case = |workload: &&str| {
                 let named = for_workload(workload)

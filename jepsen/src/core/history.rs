@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use super::op::{Op, Process};
-use super::{edn, json};
+use super::{Value, edn, json};
 
 /// File format of a history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -140,9 +140,14 @@ impl History {
         Ok(History::from_ops(ops))
     }
 
-    /// Names of the workloads in this history, from the field `:workload` of the clients' lines.
+    /// Names of the workloads in this history, from the field `:workload` of its lines.
     pub fn workloads(&self) -> BTreeSet<&str> {
         self.ops.iter().filter_map(|op| op.extra.get("workload")?.as_str()).collect()
+    }
+
+    /// Reports whether a client has a line in the workload `name`.
+    pub fn has_clients_of(&self, name: &str) -> bool {
+        self.ops.iter().any(|op| op.process != Process::Nemesis && op.extra.get("workload").and_then(Value::as_str) == Some(name))
     }
 
     /// Copies the lines of one workload and of the nemesis. They keep their indexes.
@@ -222,7 +227,6 @@ fn line_of(bytes: &[u8], at: usize) -> usize {
 mod tests {
     use super::*;
     use crate::core::op::Kind;
-    use crate::core::value::Value;
 
     fn example() -> History {
         let write = Op::invoke(0, "write", Value::pair("k", Value::pair(Value::Nil, 3))).on("n1").of("p");
