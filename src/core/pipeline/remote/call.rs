@@ -142,7 +142,7 @@ pub struct LeaseOperation {
 pub struct SharedWrites {
     /// Paths, with the hash of the ciphertext if the row exists.
     pub read: Vec<(String, Option<String>)>,
-    /// Paths, with the plaintext in base64 unless the row is deleted.
+    /// Paths, with the plaintext in base64 unless the row is deleted. In order: a group writes a row once for each member.
     pub written: Vec<(String, Option<String>)>,
     /// Paths of which only uses are spent, with the plaintext that was read, in base64. A primary that ignores them reports a conflict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

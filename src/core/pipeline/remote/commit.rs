@@ -54,7 +54,7 @@ impl Sites {
         for key in part.read {
             let stored = view.get(&key).map_err(BarrierError::from)?;
             if let Some(stored) = &stored
-                && let Some((_, Write::Put(written))) = part.written.iter().find(|(written_key, _)| *written_key == key)
+                && let Some((_, Write::Put(written))) = part.written.iter().rfind(|(written_key, _)| *written_key == key)
             {
                 let read = decrypt_value(&self.context.keys()?.keyring, &key, &stored.value)?;
                 if self.merge_uses(&key, ChangedRow { read: read.expose(), written: written.expose(), stored: read.expose() }).is_some() {
@@ -101,7 +101,7 @@ impl Sites {
     /// Returns the value to store in a row that has changed since the secondary read it; `None` on a conflict.
     fn merge_counted_row(&self, writes: &SharedWrites, key: &RowKey, txn: &mut Txn) -> Result<Option<Secret<Vec<u8>>>, EngineError> {
         let Some((_, read)) = writes.counted.iter().find(|(path, _)| *path == *key.path) else { return Ok(None) };
-        let Some((_, Some(written))) = writes.written.iter().find(|(path, _)| *path == *key.path) else { return Ok(None) };
+        let Some((_, Some(written))) = writes.written.iter().rfind(|(path, _)| *path == *key.path) else { return Ok(None) };
         let Some(stored) = txn.get(key)? else { return Ok(None) };
         Ok(self.merge_uses(key, ChangedRow { read: decode(read)?.expose(), written: decode(written)?.expose(), stored: stored.expose() }))
     }
@@ -194,5 +194,44 @@ impl Sites {
         }
         commit.read.retain(|(path, _)| is_selected(path));
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::TestCore;
+
+    /// The members of a group write the row one after the other.
+    #[tokio::test]
+    async fn all_uses_of_a_group_are_subtracted_from_a_row_that_has_changed() {
+        let test = TestCore::new(&[]).await;
+        let (context, key) = (test.core.context(), RowKey::shared("sys/token/id/counted"));
+        let entry = |num_uses| TokenEntry { num_uses, ..TokenEntry::default() };
+        let encoded = |num_uses| STANDARD.encode(serde_json::to_vec(&entry(num_uses)).unwrap());
+        let store = |txn: &mut Txn| {
+            txn.put_json(key.clone(), &entry(4));
+            Ok(())
+        };
+        context.write(store).await.unwrap();
+
+        for (written, expected) in [
+            (vec![Some(4)], Some(3)),
+            (vec![Some(4), Some(3)], Some(2)),
+            (vec![Some(4), Some(3), Some(2), Some(1)], None),
+            (vec![Some(4), Some(3), Some(2), Some(1), None], None),
+        ] {
+            let path = key.path.to_string();
+            let writes = SharedWrites {
+                read: vec![(path.clone(), Some("an earlier version".to_owned()))],
+                written: written.iter().map(|num_uses| (path.clone(), num_uses.map(encoded))).collect(),
+                counted: vec![(path, encoded(5))],
+                ..SharedWrites::default()
+            };
+            let mut txn = context.begin().unwrap();
+            let is_applied = test.core.pipeline.sites.apply_writes(&writes, &mut txn).unwrap();
+            let remaining = txn.get_json::<TokenEntry>(&key).unwrap().unwrap().num_uses;
+            assert_eq!(is_applied.then_some(remaining), expected, "{written:?}");
+        }
     }
 }
