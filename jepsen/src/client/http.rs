@@ -113,7 +113,7 @@ impl Connection {
     /// If there is no complete response in time. The connection is closed then.
     pub fn call(&mut self, request: &Request, limit: Duration) -> Result<Reply, Failure> {
         let deadline = Instant::now() + limit;
-        let mut stream = match self.stream.take() {
+        let mut stream = match self.stream.take().filter(is_open) {
             Some(stream) => stream,
             None => self.connect(limit)?,
         };
@@ -133,6 +133,12 @@ impl Connection {
         stream.set_nodelay(true).map_err(|error| Failure::NotSent(name(&error)))?;
         Ok(stream)
     }
+}
+
+/// Reports whether an idle connection is usable. A request on one that the server has closed would count as an unknown outcome.
+fn is_open(stream: &TcpStream) -> bool {
+    let is_silent = || stream.peek(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
+    stream.set_nonblocking(true).is_ok() && is_silent() && stream.set_nonblocking(false).is_ok()
 }
 
 /// Describes an error, independent of the system's language.
@@ -263,6 +269,15 @@ mod tests {
         assert_eq!((reply.status, reply.body["a"].as_i64(), reply.headers["x-vault-index"].as_str()), (200, Some(1), "a b"));
         let reply = ask(&["HTTP/1.1 404 Not Found\r\nTransfer-Encoding: chunked\r\n\r\n3\r\n{\"a", "\r\n4\r\n\":2}\r\n0\r\n\r\n"]).unwrap();
         assert_eq!((reply.status, reply.body["a"].as_i64()), (404, Some(2)));
+    }
+
+    #[test]
+    fn no_request_is_sent_on_a_connection_that_the_server_has_closed() {
+        let mut connection = Connection::new(server(&["HTTP/1.1 204 No Content\r\n\r\n"]));
+        let mut call = || connection.call(&Request::new("GET", "x"), Duration::from_secs(5));
+        assert_eq!(call().unwrap().status, 204);
+        std::thread::sleep(Duration::from_millis(500));
+        assert!(matches!(call(), Err(Failure::NotSent(_))));
     }
 
     #[test]
