@@ -500,8 +500,9 @@ impl TokenApi {
             if let Some(grant) = earned {
                 self.regroup(txn, &found, &grant)?;
                 // The final expiration is that of the login, even if the user's setting has changed.
-                let terms = &mut Arc::make_mut(&mut found.entry).terms;
-                *terms = TtlTerms { explicit_max_secs: terms.explicit_max_secs, ..TtlTerms::from(&grant) };
+                let entry = Arc::make_mut(&mut found.entry);
+                let explicit_max_secs = if grant.is_unchecked { entry.creation_ttl_secs } else { entry.terms.explicit_max_secs };
+                entry.terms = TtlTerms { explicit_max_secs, ..TtlTerms::from(&grant) };
             }
         }
         let limits = self.mounts.limits(&found.entry.mount_id, &found.entry.path).unwrap_or_else(|| TtlLimits::from(call.mount));

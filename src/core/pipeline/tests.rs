@@ -32,6 +32,7 @@ mod secondary;
 mod standby;
 mod tenants;
 mod token_ids;
+mod unchecked_renewals;
 
 /// Test engine that stores numbers.
 struct Numbers;

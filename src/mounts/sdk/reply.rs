@@ -269,6 +269,9 @@ pub struct Grant {
     pub groups: Vec<String>,
     /// Data that the auth method needs for renewals.
     pub internal: Map<String, Value>,
+    /// Of a renewal: whether the method can't check that the user still exists. The token then ends with its first TTL.
+    #[serde(skip)]
+    pub is_unchecked: bool,
     /// Sites that accept the token; `None` leaves that to the mount.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scope: Option<TokenScope>,

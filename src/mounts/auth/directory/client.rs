@@ -10,7 +10,7 @@ use ldap3_proto::proto::{LdapFilter, LdapResult, LdapResultCode, LdapSearchResul
 use tokio::time::timeout;
 
 use super::config::Config;
-use super::entries::{only, texts, values};
+use super::entries::{is_disabled, only, texts, values};
 use super::pool::Pool;
 use coffer_sdk::external::ldap::{Connection, Servers, dn, look_at, refused};
 use coffer_sdk::external::{Connector, ExternalError};
@@ -36,6 +36,8 @@ pub(crate) struct DirectoryUser {
     /// Value of the attribute in `userattr`.
     pub(crate) name: String,
     pub(crate) groups: BTreeSet<String>,
+    /// Whether the entry has a mark of a disabled or locked account.
+    pub(crate) is_disabled: bool,
 }
 
 pub(crate) struct Directory {
@@ -111,7 +113,11 @@ impl Directory {
     }
 
     async fn user(&self, connection: &mut Connection, entry: &LdapSearchResultEntry, name: &str) -> Result<DirectoryUser, ExternalError> {
-        Ok(DirectoryUser { groups: self.groups(connection, &entry.dn, name).await?, name: self.name_of(entry)? })
+        Ok(DirectoryUser {
+            groups: self.groups(connection, &entry.dn, name).await?,
+            name: self.name_of(entry)?,
+            is_disabled: is_disabled(entry),
+        })
     }
 
     /// Returns a connection to the pool if it is bound as the account that searches.

@@ -92,7 +92,8 @@ impl Config {
 
     /// Builds the search for a user's entry.
     pub(super) fn search_for_user(&self, name: &str) -> Result<LdapSearchRequest, String> {
-        let search = self.search(&self.userdn, self.user_filter(name)?, &self.userattr)?;
+        let mut search = self.search(&self.userdn, self.user_filter(name)?, &self.userattr)?;
+        search.attrs.extend(super::entries::DISABLED_MARKS.map(|(attribute, _)| attribute.to_owned()));
         Ok(LdapSearchRequest { sizelimit: 2, ..search })
     }
 }

@@ -75,7 +75,8 @@ fn earned(config: &Config, storage: &mut Storage<'_>, name: &str, groups: &BTree
 
 /// Returns the settings for a renewal, which [`check_user`] must allow.
 pub(super) fn renew(storage: &mut Storage<'_>) -> Result<Grant, EngineError> {
-    Ok(Config::load(storage, CONFIG)?.ok_or_else(|| EngineError::invalid("ldap backend not configured"))?.token.grant())
+    let config = Config::load(storage, CONFIG)?.ok_or_else(|| EngineError::invalid("ldap backend not configured"))?;
+    Ok(Grant { is_unchecked: !config.has_account(), ..config.token.grant() })
 }
 
 /// Checks that the user exists and would get the same policies now. No password is stored, so without an account that searches, the groups
@@ -88,6 +89,9 @@ pub(super) async fn check_user(ldap: &Ldap, holder: &RenewalRequest<'_>, storage
         let typed = holder.internal.get(TYPED_NAME).and_then(Value::as_str).unwrap_or(username);
         let user = directory.look_up(typed).await.map_err(|error| unavailable(&ldap.mount_path, &error))?;
         let user = user.ok_or_else(|| EngineError::invalid("this token's user is no longer in the directory"))?;
+        if user.is_disabled {
+            return Err(EngineError::invalid("this token's user is disabled or locked in the directory"));
+        }
         user.groups.iter().map(|group| config.folded(group)).collect()
     } else {
         memberships::recorded(holder, GRANTING).map(|group| config.folded(group)).collect()

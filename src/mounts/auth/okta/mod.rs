@@ -173,7 +173,8 @@ impl Engine for Okta {
     }
 
     fn check_renewal(&self, _: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> Result<Option<Grant>, EngineError> {
-        Ok(Some(config::Config::required(storage)?.token.grant()))
+        let config = config::Config::required(storage)?;
+        Ok(Some(Grant { is_unchecked: config.api_token.is_empty(), ..config.token.grant() }))
     }
 
     async fn check_renewal_external(&self, holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {

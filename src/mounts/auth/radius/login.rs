@@ -83,5 +83,5 @@ pub(super) fn renew(holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> R
     let config = Config::required(storage)?;
     let grant = earned(&config, user_policies(&config, storage, holder.meta.get(USERNAME).map_or("", String::as_str))?);
     check_policies_unchanged(&grant.policies, holder)?;
-    Ok(grant)
+    Ok(Grant { is_unchecked: true, ..grant })
 }

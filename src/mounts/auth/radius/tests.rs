@@ -98,7 +98,7 @@ mod services {
                 connection: &ClientConnection::default(),
                 now: harness.now,
             };
-            assert!(harness.check_renewal(&holder).is_ok());
+            assert!(harness.check_renewal(&holder).unwrap().unwrap().is_unchecked);
             harness.call(Delete, "users/ann", Value::Null).await.unwrap();
             assert!(harness.check_renewal(&holder).unwrap_err().to_string().contains("have changed"));
         }

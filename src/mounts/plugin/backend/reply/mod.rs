@@ -91,6 +91,7 @@ impl PluginReply {
         };
         let display_name = mount.path.strip_prefix("auth/").unwrap_or(&mount.path).replace('/', "-") + &auth.display_name;
         Ok(Some(Grant {
+            is_unchecked: false,
             scope: None,
             internal: fields_of(&state),
             display_name: display_name.trim_end_matches('-').to_owned(),

@@ -167,7 +167,8 @@ async fn a_renewal_fails_if_the_policies_have_changed() {
         set(&mut harness, "groups/devs", json!({ "policies": "dev" })).await;
         let grant = log_in(&mut harness, "alice", "of-alice").await.unwrap();
         set(&mut harness, "config", json!({ "token_ttl": "2h" })).await;
-        assert_eq!(renew(&harness, &grant).await.unwrap().ttl, Ttl(7200));
+        let renewed = renew(&harness, &grant).await.unwrap();
+        assert_eq!((renewed.ttl, renewed.is_unchecked), (Ttl(7200), binddn.is_empty()));
         harness.call(Delete, "groups/devs", Value::Null).await.unwrap();
         assert!(renew(&harness, &grant).await.unwrap_err().contains("have changed: log in again"));
     }
