@@ -8,8 +8,8 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize as _, Serialize};
 use serde_json::{Value, json};
 
 use super::UnauthenticatedAccess;
@@ -40,9 +40,9 @@ const BEGIN_REKEY: Fields = Fields::Open(&[&[
     Field::new(
         "replace_root_key",
         FieldType::Flag,
-        "Whether to replace the root key of the set too, which requires verification. Always true after a site was reported as compromised.",
-    )
-    .with_default("false"),
+        "True replaces the root key and the keys of batch tokens, or fails; false keeps both. Default: with verification, the root key is \
+         replaced if all nodes respond. Always true after a site was reported as compromised.",
+    ),
     Field::refused("stored_shares", FieldType::Integer, "Not supported: shares are returned, not stored.").with_default("1"),
     Field::new("nonce", FieldType::Text, "Without effect, as in Vault: the server generates the nonce."),
     Field::new("pgp_keys", FieldType::List, "PGP keys in base64 that encrypt the new key shares, one for each share."),
@@ -123,7 +123,7 @@ const fn rekey(access: Access) -> [Endpoint; 14] {
             "rekey/init",
             &[Read],
             "Returns the progress of replacing the key shares.",
-            AsyncHandler(|api, _, txn| once(txn, api.rekey_status())),
+            AsyncHandler(|api, _, txn| once(txn, api.rekey_status(RekeyTarget::Barrier))),
         )
         .access(access)
         .id("rekey-attempt-read-progress"),
@@ -140,7 +140,7 @@ const fn rekey(access: Access) -> [Endpoint; 14] {
             "rekey/init",
             &[Delete],
             "Cancels replacing the key shares.",
-            AsyncHandler(|api, call, txn| once(txn, api.rekey_cancel(call))),
+            AsyncHandler(|api, call, txn| once(txn, api.rekey_cancel(call, RekeyTarget::Barrier))),
         )
         .fields(CANCEL)
         .access(access)
@@ -149,7 +149,7 @@ const fn rekey(access: Access) -> [Endpoint; 14] {
             "rekey/update",
             &[Update],
             "Enters one of the current key shares. The last required one returns the new key shares.",
-            AsyncHandler(|api, call, txn| once(txn, api.rekey_share(call))),
+            AsyncHandler(|api, call, txn| once(txn, api.rekey_share(call, RekeyTarget::Barrier))),
         )
         .fields(REKEY_SHARE)
         .access(access)
@@ -180,8 +180,12 @@ const fn rekey(access: Access) -> [Endpoint; 14] {
         .fields(CANCEL)
         .access(access)
         .id("rekey-verification-cancel"),
-        recovery("rekey-recovery-key/init", &[Read], AsyncHandler(|api, _, txn| once(txn, api.of_recovery(api.rekey_status()))))
-            .access(access),
+        recovery(
+            "rekey-recovery-key/init",
+            &[Read],
+            AsyncHandler(|api, _, txn| once(txn, api.of_recovery(api.rekey_status(RekeyTarget::Recovery)))),
+        )
+        .access(access),
         recovery(
             "rekey-recovery-key/init",
             &[Update],
@@ -189,12 +193,20 @@ const fn rekey(access: Access) -> [Endpoint; 14] {
         )
         .fields(BEGIN_REKEY)
         .access(access),
-        recovery("rekey-recovery-key/init", &[Delete], AsyncHandler(|api, call, txn| once(txn, api.of_recovery(api.rekey_cancel(call)))))
-            .fields(CANCEL)
-            .access(access),
-        recovery("rekey-recovery-key/update", &[Update], AsyncHandler(|api, call, txn| once(txn, api.of_recovery(api.rekey_share(call)))))
-            .fields(REKEY_SHARE)
-            .access(access),
+        recovery(
+            "rekey-recovery-key/init",
+            &[Delete],
+            AsyncHandler(|api, call, txn| once(txn, api.of_recovery(api.rekey_cancel(call, RekeyTarget::Recovery)))),
+        )
+        .fields(CANCEL)
+        .access(access),
+        recovery(
+            "rekey-recovery-key/update",
+            &[Update],
+            AsyncHandler(|api, call, txn| once(txn, api.of_recovery(api.rekey_share(call, RekeyTarget::Recovery)))),
+        )
+        .fields(REKEY_SHARE)
+        .access(access),
         recovery("rekey-recovery-key/verify", &[Read], AsyncHandler(|api, _, txn| once(txn, api.of_recovery(api.verify_status()))))
             .access(access),
         recovery("rekey-recovery-key/verify", &[Update], AsyncHandler(|api, call, txn| once(txn, api.of_recovery(api.verify_share(call)))))
@@ -292,7 +304,7 @@ impl KeyShareApi {
         if data.get("complete") != Some(&json!(true)) || data.get("verification_required") == Some(&json!(true)) {
             return reply;
         }
-        let mut warnings = Vec::new();
+        let mut warnings = data.get("warnings").and_then(|warnings| Vec::<String>::deserialize(warnings).ok()).unwrap_or_default();
         if let Err(error) = self.tokens.replace_outdated_keys().await {
             warnings.push(format!("The keys of batch tokens and wrapping tokens are not replaced yet, and the node retries that: {error}"));
         }
@@ -305,6 +317,14 @@ impl KeyShareApi {
             data.insert("warnings".to_owned(), json!(warnings));
         }
         reply
+    }
+
+    fn check_target(&self, target: RekeyTarget) -> Result<(), EngineError> {
+        let (other, path) = if target == RekeyTarget::Barrier { ("recovery", "sys/rekey-recovery-key") } else { ("barrier", "sys/rekey") };
+        if self.seal.is_rekeying_other_than(target) {
+            return Err(EngineError::Invalid(format!("the rekey in progress has another target: use -target={other}, or {path}")));
+        }
+        Ok(())
     }
 
     /// Runs `work` if the cluster has recovery shares.
@@ -332,17 +352,19 @@ impl KeyShareApi {
     async fn root_share(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
         bare(self.seal.generate_root_update(&fields(call)?).await)
     }
-    async fn rekey_status(&self) -> Result<Reply, EngineError> {
-        bare(self.seal.rekey_status())
+    async fn rekey_status(&self, target: RekeyTarget) -> Result<Reply, EngineError> {
+        bare(self.seal.rekey_status_of(Some(target)))
     }
     async fn rekey_begin(&self, call: &Call<'_>, target: RekeyTarget) -> Result<Reply, EngineError> {
         bare(self.seal.rekey_start(&RekeyRequest { target, ..fields(call)? }).await)
     }
-    async fn rekey_cancel(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
+    async fn rekey_cancel(&self, call: &Call<'_>, target: RekeyTarget) -> Result<Reply, EngineError> {
+        self.check_target(target)?;
         may_cancel(call, &self.seal.rekey_status().map_err(engine_error)?.nonce)?;
         done(self.seal.rekey_cancel())
     }
-    async fn rekey_share(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
+    async fn rekey_share(&self, call: &Call<'_>, target: RekeyTarget) -> Result<Reply, EngineError> {
+        self.check_target(target)?;
         Ok(self.finish_rekey(bare(self.seal.rekey_update(&fields(call)?).await)?).await)
     }
     async fn verify_status(&self) -> Result<Reply, EngineError> {

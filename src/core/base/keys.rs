@@ -474,6 +474,10 @@ pub fn batch_token_key() -> RowKey {
 pub fn token_keys_epoch(scope: Scope) -> RowKey {
     RowKey::new(scope, "sys/token/keys-epoch")
 }
+/// The epoch of the root key from which token keys may be. Without the row, they are replaced with each root key.
+pub fn token_keys_floor() -> RowKey {
+    RowKey::shared("sys/token/keys-floor")
+}
 /// The key with which all sites of a set decrypt batch tokens.
 pub fn shared_batch_token_key() -> RowKey {
     RowKey::shared("sys/token/shared-key")

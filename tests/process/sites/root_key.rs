@@ -61,6 +61,34 @@ fn wait_for_value(node: &Node, token: &str, name: &str) {
 }
 
 #[test]
+fn a_rekey_from_the_command_line_replaces_the_root_key_or_warns() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut primary = performance::start_primary(folder.path());
+    let mut secondary = Cluster::start(folder.path(), "secondary", 1);
+    let root = primary.root.clone();
+    let tester = activate(primary.active(), &root, &secondary, "secondary");
+    let batch = primary.active().put_ok("auth/token/create", &root, &json!({ "type": "batch", "policies": ["default"] }));
+    let batch = batch["auth"]["client_token"].as_str().unwrap();
+    let rekey = |cluster: &mut Cluster, flags: &[&str]| {
+        let run = |args: &[&str]| cluster.active().coffer(&[&["operator", "rekey"], args].concat(), &[("VAULT_TOKEN", &root)]).1;
+        run(&[&["-init", "-key-shares=1", "-key-threshold=1"], flags].concat());
+        let output = cluster.keys.iter().map(|key| run(&[key])).find(|output| output.contains("Key 1: ")).unwrap();
+        cluster.keys = Vec::from_iter(output.lines().filter_map(|line| line.strip_prefix("Key 1: ")).map(str::to_owned));
+        (output.contains("The root key was kept"), epoch(cluster.active(), &root))
+    };
+    assert_eq!(rekey(&mut primary, &[]), (false, 1));
+    wait_until("the secondary has the key", TIMEOUT, || epoch(secondary.active(), &tester) == 1);
+    assert_eq!(rekey(&mut primary, &["-replace-root-key=false"]), (false, 1));
+    assert_eq!(rekey(&mut primary, &[]), (false, 2));
+    assert_eq!(primary.active().get("auth/token/lookup-self", batch).unwrap().0, 200);
+
+    replace_root_key(&mut primary, REKEY);
+    assert_eq!(primary.active().get("auth/token/lookup-self", batch).unwrap().0, 403);
+    secondary.nodes[0].kill();
+    assert_eq!(rekey(&mut primary, &[]), (true, 3));
+}
+
+#[test]
 fn an_earlier_backup_restores_under_the_new_keys_and_the_old_keys_open_no_later_one() {
     let folder = tempfile::tempdir().unwrap();
     let mut primary = performance::start_primary(folder.path());

@@ -28,10 +28,12 @@ impl TokenStore {
         Ok(())
     }
 
-    /// Replaces the keys of batch tokens and wrapping tokens that an earlier root key opens. A restore can bring those back.
+    /// Replaces the keys of batch tokens and wrapping tokens that a stolen root key opens. A restore can bring those back.
     pub(crate) async fn replace_outdated_keys(&self) -> Result<(), WriteError> {
-        let epoch = self.ctx.keys()?.root.epoch();
-        let is_writable = |scope: &Scope| epoch > 0 && self.ctx.permits(Action::AcceptWrite, *scope).is_ok();
+        let root_epoch = self.ctx.keys()?.root.epoch();
+        let epoch = self.ctx.begin()?.get_json(&keys::token_keys_floor())?.unwrap_or(root_epoch);
+        // New keys wait for the keyring of their epoch.
+        let is_writable = |scope: &Scope| (1..=root_epoch).contains(&epoch) && self.ctx.permits(Action::AcceptWrite, *scope).is_ok();
         for scope in [Scope::Local, Scope::Shared].into_iter().filter(is_writable) {
             self.ctx.write(|txn| self.replace_keys_of(txn, scope, epoch)).await?;
         }

@@ -20,7 +20,7 @@ impl Seal {
             return Err(SealError::invalid("this cluster has key shares already: replace them with `operator rekey`"));
         }
         let (config, nonce, plan) =
-            self.begin_attempt(&RekeyRequest { target: RekeyTarget::Recovery, replace_root_key: false, ..request })?;
+            self.begin_attempt(&RekeyRequest { target: RekeyTarget::Recovery, replace_root_key: Some(false), ..request })?;
         self.issue_shares(None, config, nonce, &plan).await.inspect_err(|_| self.progress().rekey = None)
     }
 

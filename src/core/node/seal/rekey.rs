@@ -35,6 +35,18 @@ pub enum RekeyTarget {
     Recovery,
 }
 
+const KEPT: &str = "The root key was kept, so the former keys and an earlier backup still open later backups";
+
+/// What a rekey does with the root key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum RootKeyChoice {
+    Keep,
+    /// The default: a rekey with verification replaces the key if all nodes respond. Batch tokens stay valid.
+    ReplaceIfPossible,
+    /// Replaces the keys of batch tokens too, or fails.
+    Replace,
+}
+
 /// `POST sys/rekey/init`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
@@ -49,8 +61,8 @@ pub struct RekeyRequest {
     pub backup: bool,
     /// Whether the new shares must be verified before they replace the old ones.
     pub require_verification: bool,
-    /// Whether to replace the root key too. Always true while a stolen site has it.
-    pub replace_root_key: bool,
+    /// Whether the root key and the keys of batch tokens must be replaced, or the root key kept. True while a stolen site has it.
+    pub replace_root_key: Option<bool>,
     /// Determined by the request path.
     #[serde(skip)]
     pub target: RekeyTarget,
@@ -77,7 +89,7 @@ pub struct RekeyStatus {
     pub backup: bool,
     /// Whether the new shares must be verified before they replace the old ones.
     pub verification_required: bool,
-    /// Whether the root key is replaced too.
+    /// Whether the rekey fails unless it replaces the root key.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub replaces_root_key: bool,
     /// Nonce of the verification, once there are new shares.
@@ -110,7 +122,18 @@ pub enum RekeyResponse {
         /// Nonce of the verification, if one is required.
         #[serde(skip_serializing_if = "Option::is_none")]
         verification_nonce: Option<String>,
+        /// The reason why the root key was kept.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        warnings: Vec<String>,
     },
+}
+
+/// State of a new seal.
+enum Activation {
+    /// The nonce of its verification.
+    Unverified(String),
+    /// The warnings of its activation.
+    InForce(Vec<String>),
 }
 
 impl fmt::Debug for RekeyResponse {
@@ -120,7 +143,11 @@ impl fmt::Debug for RekeyResponse {
 }
 
 impl RekeyResponse {
-    fn done(nonce: String, shares: &[Secret<Vec<u8>>], plan: &RekeyPlan, verification_nonce: Option<String>) -> Self {
+    fn done(nonce: String, shares: &[Secret<Vec<u8>>], plan: &RekeyPlan, activation: Activation) -> Self {
+        let (verification_nonce, warnings) = match activation {
+            Activation::Unverified(nonce) => (Some(nonce), Vec::new()),
+            Activation::InForce(warnings) => (None, warnings),
+        };
         let (keys, keys_base64) = shown(shares);
         let verification_required = verification_nonce.is_some();
         Self::Done {
@@ -132,6 +159,7 @@ impl RekeyResponse {
             backup: plan.has_backup,
             verification_required,
             verification_nonce,
+            warnings,
         }
     }
 }
@@ -151,7 +179,7 @@ pub(super) struct RekeyPlan {
     target: RekeyTarget,
     /// No new shares, but a new key for auto-unseal.
     is_of_auto_key: bool,
-    replaces_root_key: bool,
+    root_key: RootKeyChoice,
     recipients: Recipients,
     has_backup: bool,
 }
@@ -164,6 +192,7 @@ pub(super) struct NewSeal {
     pub(super) fresh: UnsealKey,
     /// Each attempt uses the same key, because an earlier one with an unknown outcome may still commit.
     next_root: Option<RootKey>,
+    root_key: RootKeyChoice,
     pub(super) config: SealConfig,
 }
 
@@ -187,15 +216,28 @@ impl Seal {
         Ok(held)
     }
 
+    /// Reports whether the running rekey replaces another key than `target`.
+    pub fn is_rekeying_other_than(&self, target: RekeyTarget) -> bool {
+        self.progress().rekey.as_ref().is_some_and(|attempt| attempt.plan.target != target)
+    }
+
     /// `GET sys/rekey/init`.
     ///
     /// # Errors
     /// Unless this node is active, in a cluster that isn't a secondary.
     pub fn rekey_status(&self) -> Result<RekeyStatus, SealError> {
+        self.rekey_status_of(None)
+    }
+
+    /// As [`Self::rekey_status`]. With a `target`, a rekey of another key counts as none.
+    ///
+    /// # Errors
+    /// As [`Self::rekey_status`].
+    pub fn rekey_status_of(&self, target: Option<RekeyTarget>) -> Result<RekeyStatus, SealError> {
         self.needs_rekeyable()?;
         let required = self.seal_config()?.map_or(0, |config| config.secret_threshold);
         let progress = self.progress();
-        let attempt = progress.rekey.as_ref();
+        let attempt = progress.rekey.as_ref().filter(|attempt| target.is_none_or(|target| attempt.plan.target == target));
         Ok(RekeyStatus {
             nonce: attempt.map_or_else(String::new, |attempt| attempt.collector.nonce().to_owned()),
             started: attempt.is_some(),
@@ -206,7 +248,7 @@ impl Seal {
             pgp_fingerprints: attempt.and_then(|attempt| attempt.plan.recipients.fingerprints()),
             backup: attempt.is_some_and(|attempt| attempt.plan.has_backup),
             verification_required: attempt.is_some_and(|attempt| attempt.must_verify),
-            replaces_root_key: attempt.is_some_and(|attempt| attempt.plan.replaces_root_key),
+            replaces_root_key: attempt.is_some_and(|attempt| attempt.plan.root_key == RootKeyChoice::Replace),
             verification_nonce: attempt.and_then(|attempt| attempt.unverified.as_ref()).map(|waiting| waiting.nonce().to_owned()),
         })
     }
@@ -218,8 +260,8 @@ impl Seal {
     pub async fn rekey_start(&self, request: &RekeyRequest) -> Result<RekeyStatus, SealError> {
         self.needs_shares()?;
         self.needs_rekeyable()?;
-        let replace_root_key = request.replace_root_key || self.exposure()?.is_some();
-        if replace_root_key {
+        let replace_root_key = if self.exposure()?.is_some() { Some(true) } else { request.replace_root_key };
+        if replace_root_key == Some(true) {
             if request.target == RekeyTarget::Barrier && self.auto_seal()?.is_some() {
                 return Err(SealError::invalid(NEEDS_RECOVERY_TARGET));
             }
@@ -251,7 +293,9 @@ impl Seal {
         if is_of_auto_key && request.require_verification {
             return Err(SealError::invalid("requiring verification not supported when rekeying the barrier key with recovery keys"));
         }
-        let config = SealConfig::checked(request.secret_shares, request.secret_threshold)
+        // The key of the auto-unseal has no shares. Vault reports one.
+        let (shares, threshold) = if is_of_auto_key { (1, 1) } else { (request.secret_shares, request.secret_threshold) };
+        let config = SealConfig::checked(shares, threshold)
             .map_err(|text| SealError::Invalid(format!("invalid rekey seal configuration: {text}")))?;
         let recipients = Recipients::parse(request.pgp_keys.as_ref(), config.secret_shares, self.ctx.now())
             .map_err(|error| SealError::Invalid(format!("invalid rekey seal configuration: {error}")))?;
@@ -261,8 +305,12 @@ impl Seal {
         }
         let nonce = entropy::random_uuid(self.ctx.entropy.as_ref());
         let (collector, must_verify) = (Collector::new(nonce.clone()), request.require_verification);
-        let replaces_root_key = request.replace_root_key;
-        let plan = RekeyPlan { target: request.target, is_of_auto_key, replaces_root_key, recipients, has_backup: request.backup };
+        let root_key = match request.replace_root_key {
+            None => RootKeyChoice::ReplaceIfPossible,
+            Some(true) => RootKeyChoice::Replace,
+            Some(false) => RootKeyChoice::Keep,
+        };
+        let plan = RekeyPlan { target: request.target, is_of_auto_key, root_key, recipients, has_backup: request.backup };
         progress.rekey = Some(Attempt { collector, config, must_verify, plan: plan.clone(), unverified: None });
         drop(progress);
         tracing::warn!(shares = config.secret_shares, threshold = config.secret_threshold, "a rekey was started");
@@ -314,7 +362,7 @@ impl Seal {
             let unsealer = self.required_unsealer()?.ok_or_else(|| SealError::failed("the cluster no longer has an auto-unseal"))?;
             self.renew_auto_seal(unsealer).await?;
             self.progress().rekey = None;
-            return Ok(RekeyResponse::done(nonce, &[], &plan, None));
+            return Ok(RekeyResponse::done(nonce, &[], &plan, Activation::InForce(Vec::new())));
         }
         if let Some(attempt) = self.progress().rekey.as_mut() {
             attempt.must_verify |= request.require_verification;
@@ -338,44 +386,56 @@ impl Seal {
         let shares = plan.recipients.encrypt(source, shares)?;
         let backup = plan.has_backup.then(|| (plan.target, plan.recipients.backup(&nonce, &shares)));
         let held = self.ctx.keys()?;
-        let next_root = plan.replaces_root_key.then(|| held.root.replaced(source));
-        let seal = NewSeal { old, fresh, next_root, config, backup };
-        let verification_nonce = self.await_verification(seal).await?;
-        Ok(RekeyResponse::done(nonce, &shares, plan, verification_nonce))
+        let must_verify = self.progress().rekey.as_ref().ok_or_else(|| SealError::invalid("the rekey was cancelled"))?.must_verify;
+        let next_root = (must_verify && plan.root_key != RootKeyChoice::Keep).then(|| held.root.replaced(source));
+        let seal = NewSeal { old, fresh, next_root, root_key: plan.root_key, config, backup };
+        Ok(RekeyResponse::done(nonce, &shares, plan, self.await_verification(seal, must_verify).await?))
     }
 
-    /// Puts a new seal in force, or stores it until it is verified and returns the nonce of the verification. If the outcome of the write is
+    /// Puts a new seal in force, or stores it until it is verified. If the outcome of the write is
     /// unknown, a verification is required too: the caller needs both the old shares and the new ones then.
-    async fn await_verification(&self, seal: NewSeal) -> Result<Option<String>, SealError> {
-        let must_verify = self.progress().rekey.as_ref().ok_or_else(|| SealError::invalid("the rekey was cancelled"))?.must_verify;
+    async fn await_verification(&self, seal: NewSeal, must_verify: bool) -> Result<Activation, SealError> {
         if !must_verify {
             match self.activate_seal(&seal).await {
                 Err(SealError::Unknown(_)) => {
                     tracing::warn!("the outcome of the rekey is unknown, the new shares must be verified")
                 }
-                known => return known.map(|()| None),
+                known => return known.map(Activation::InForce),
             }
         }
         let nonce = entropy::random_uuid(self.ctx.entropy.as_ref());
         if let Some(attempt) = self.progress().rekey.as_mut() {
             attempt.unverified = Some(PendingVerification::new(seal, nonce.clone()));
         }
-        Ok(Some(nonce))
+        Ok(Activation::Unverified(nonce))
     }
 
-    /// Replaces the seal, unless an earlier attempt with an unknown outcome has already done it.
-    pub(super) async fn activate_seal(&self, seal: &NewSeal) -> Result<(), SealError> {
+    /// Prepares all nodes for the next root key of `seal`. Returns the reason if the present one stays.
+    async fn prepare_next_root<'s>(&self, seal: &'s NewSeal) -> Result<Result<&'s RootKey, String>, SealError> {
+        let Some(next_root) = &seal.next_root else { return Ok(Err("only a rekey with verification replaces it".to_owned())) };
+        // The previous release replaces the keys of batch tokens with each root key.
+        if seal.root_key == RootKeyChoice::ReplaceIfPossible
+            && !self.ctx.is_upgraded().map_err(|error| SealError::failed(error.to_string()))?
+        {
+            return Ok(Err("the upgrade is not finished".to_owned()));
+        }
+        match self.check_root_key_replacement().await {
+            Ok(()) => self.prepare_root_key(next_root).await.map(|()| Ok(next_root)),
+            Err(error) if seal.root_key == RootKeyChoice::Replace => Err(error),
+            Err(error) => Ok(Err(error.to_string())),
+        }
+    }
+
+    /// Replaces the seal, unless an earlier attempt with an unknown outcome has already done it. Returns warnings.
+    pub(super) async fn activate_seal(&self, seal: &NewSeal) -> Result<Vec<String>, SealError> {
         let confirm = || self.ctx.confirm_task(Scope::Shared, true);
         let exposure = self.exposure()?;
-        if let Some(next_root) = &seal.next_root {
-            self.check_root_key_replacement().await?;
-            self.prepare_root_key(next_root).await?;
-        }
+        let next_root = self.prepare_next_root(seal).await?;
         confirm().await.map_err(|error| SealError::Unavailable(error.to_string()))?;
         failpoint!("seal-config-write.before", SealError::failed("told to fail"));
         // A restore that has been planned would bring back the earlier keys.
         let rotation_guard = self.ctx.rotations.read().await;
-        self.ctx.write(|txn| self.write_seal(txn, seal, exposure)).await?;
+        let root = self.ctx.write(|txn| self.write_seal(txn, seal, next_root.as_deref().ok(), exposure)).await?;
         drop(rotation_guard);
         failpoint!("seal-config-write.after", SealError::failed("told to fail"));
         // A successor that lacks the new seal would bring the old one back.
@@ -385,13 +445,22 @@ impl Seal {
         })?;
         self.progress().rekey = None;
         let SealConfig { secret_shares: shares, secret_threshold: threshold, .. } = seal.config;
-        tracing::warn!(shares, threshold, has_new_root_key = seal.next_root.is_some(), "the seal has new shares");
-        Ok(())
+        let has_new_root_key = seal.next_root.as_ref() == Some(&root);
+        tracing::warn!(shares, threshold, has_new_root_key, "the seal has new shares");
+        let reason = next_root.err().unwrap_or_else(|| "an earlier attempt could not replace it".to_owned());
+        let is_expected = has_new_root_key || seal.root_key == RootKeyChoice::Keep;
+        Ok(Vec::from_iter((!is_expected).then(|| format!("{KEPT}: {reason}."))))
     }
 
-    /// `exposure`: the result of [`Self::exposure`] before the members were checked.
-    fn write_seal(&self, txn: &mut Txn, seal: &NewSeal, exposure: Option<Revision>) -> Result<(), EngineError> {
-        let NewSeal { old, fresh, next_root, config, backup } = seal;
+    /// Returns the root key that the new shares open. `exposure`: the result of [`Self::exposure`] before the members were checked.
+    fn write_seal(
+        &self,
+        txn: &mut Txn,
+        seal: &NewSeal,
+        next_root: Option<&RootKey>,
+        exposure: Option<Revision>,
+    ) -> Result<RootKey, EngineError> {
+        let NewSeal { old, fresh, config, backup, .. } = seal;
         let source = self.ctx.entropy.as_ref();
         // Detect a concurrent rekey: the old shares must still decrypt this row.
         let row = txn.get_raw(&keys::root_key())?.ok_or_else(|| internal("there is no stored root key"))?;
@@ -400,19 +469,25 @@ impl Seal {
             None => self.root_key_without_shares(txn)?,
         };
         let Some(root) = root else {
-            return fresh.open_root_key(&row).map(|_| ()).ok_or_else(|| internal("the seal was changed meanwhile"));
+            return fresh.open_root_key(&row).ok_or_else(|| internal("the seal was changed meanwhile"));
         };
-        txn.put_raw(keys::root_key(), fresh.root_key_row(source, next_root.as_ref().unwrap_or(&root)));
+        txn.put_raw(keys::root_key(), fresh.root_key_row(source, next_root.unwrap_or(&root)));
         txn.put_raw(keys::seal_config(), config.row());
         if let Some((target, backup)) = backup {
             txn.put(ShareBackup::row_key(*target), backup.row());
         }
         let Some(next_root) = next_root else {
             txn.put(keys::join_key(), fresh.join_key());
-            return Ok(());
+            return Ok(root);
         };
         if txn.revision(&keys::exposed_keys())? != exposure {
             return Err(EngineError::Unavailable("another site was reported as compromised: verify the new keys again".to_owned()));
+        }
+        let floor = txn.get_json::<usize>(&keys::token_keys_floor())?;
+        if seal.root_key == RootKeyChoice::ReplaceIfPossible && exposure.is_none() {
+            txn.put_json(keys::token_keys_floor(), &floor.unwrap_or(root.epoch()));
+        } else if floor.is_some() {
+            txn.put_json(keys::token_keys_floor(), &next_root.epoch());
         }
         txn.delete(keys::exposed_keys());
         let stored = txn.get_raw(&keys::keyring())?.ok_or_else(|| internal("there is no stored keyring"))?;
@@ -421,6 +496,6 @@ impl Seal {
         txn.put_raw(keys::keyring(), keyring.encrypt(&next_root.cipher, source).into());
         // The transaction itself encrypts with the earlier keyring.
         txn.put_raw(keys::join_key(), encrypt_value(&keyring, source, &keys::join_key(), fresh.join_key().expose()));
-        Ok(())
+        Ok(next_root.clone())
     }
 }

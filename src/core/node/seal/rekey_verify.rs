@@ -49,6 +49,9 @@ pub enum VerifyResponse {
         nonce: String,
         /// Always true.
         complete: bool,
+        /// The reason why the root key was kept.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        warnings: Vec<String>,
     },
 }
 
@@ -130,8 +133,7 @@ impl Seal {
         if !is_new {
             return Err(wrong());
         }
-        self.activate_seal(&seal).await?;
-        Ok(VerifyResponse::Done { nonce, complete: true })
+        Ok(VerifyResponse::Done { nonce, complete: true, warnings: self.activate_seal(&seal).await? })
     }
 
     fn unverified<T>(&self, none: &str, look: impl FnOnce(&mut PendingVerification) -> Result<T, SealError>) -> Result<T, SealError> {

@@ -35,7 +35,10 @@ pub const COMMANDS: &[Command] = &[Command {
         Flag::text("nonce", "Nonce of the running rekey."),
         Flag::text("target", "barrier (unseal keys) or recovery (recovery keys of an auto-unseal). Default: barrier."),
         Flag::list("pgp-keys", "Files with the PGP keys to encrypt the shares with."),
-        Flag::switch("replace-root-key", "With -init and -verify: replace the root key of all sites too."),
+        Flag::switch(
+            "replace-root-key",
+            "With -init and -verify: fail unless the root key is replaced, and end all batch tokens. -replace-root-key=false keeps that key.",
+        ),
         Flag::switch("backup", "Store the encrypted shares on the server. Default with -pgp-keys, unless -verify is set."),
         Flag::switch("backup-retrieve", "Print the stored shares."),
         Flag::switch("backup-delete", "Delete the stored shares."),
@@ -51,7 +54,7 @@ fn rekey(run: &mut Invocation) -> Outcome {
         "recovery" | "hsm" => true,
         other => return Err(Failure::local(format!("Unknown target: {other}"))),
     };
-    if run.is("replace-root-key") && !run.is("init") {
+    if run.parsed.has("replace-root-key") && !run.is("init") {
         return Err(Failure::local("-replace-root-key requires -init"));
     }
     let family = if is_recovery { "sys/rekey-recovery-key" } else { "sys/rekey" };
@@ -100,8 +103,8 @@ fn init(run: &mut Invocation, family: &str) -> Outcome {
     });
     let path = format!("{family}/init");
     let replaces_root_key = run.is("replace-root-key");
-    if replaces_root_key {
-        body["replace_root_key"] = true.into();
+    if run.parsed.has("replace-root-key") {
+        body["replace_root_key"] = replaces_root_key.into();
     }
     let call = ApiCall::put(&path, body);
     let status =
