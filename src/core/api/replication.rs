@@ -80,7 +80,13 @@ const COMPROMISED: Fields = Fields::Typed(&[&[
     Field::new("id", FieldType::Text, "Id of the stolen site. Required."),
     Field::new("force", FieldType::Flag, "Whether to accept an id that this primary has not revoked itself.").with_default("false"),
 ]]);
-pub(super) const REVOKE: Fields = Fields::Typed(&[&[ID, DRY_RUN, FORCE_REMOVAL]]);
+const REPLACE_BATCH_KEY: Field = Field::new(
+    "replace_batch_token_key",
+    FieldType::Flag,
+    "Whether to end the batch tokens that are valid at all sites. Otherwise the revoked site keeps the key that creates them.",
+)
+.with_default("false");
+pub(super) const REVOKE: Fields = Fields::Typed(&[&[ID, DRY_RUN, FORCE_REMOVAL, REPLACE_BATCH_KEY]]);
 const ENABLE_SECONDARY: Fields = Fields::Typed(&[TO_PRIMARY]);
 const PROMOTE: Fields = Fields::Typed(&[&[
     DRY_RUN,

@@ -86,6 +86,7 @@ impl Replication {
             }
         }
         self.peers.replace_own_certificate(txn)?;
+        self.revoke_shared_key(txn)?;
         txn.put_json(keys::exposed_keys(), &exposure);
         txn.put_json(keys::exposed_tokens(), &true);
         txn.mark_critical();

@@ -21,8 +21,7 @@ const NO_ADDRESS: &str = "No redirect address set in Vault so none could be enco
 /// Default lifetime of an activation token.
 pub(super) const TOKEN_TTL: Ttl = Ttl(30 * 60);
 
-const ENDS_BATCH_TOKENS: &str = "The revocation replaces the key of the batch tokens that are valid at all sites, because the revoked site \
-                                 has it. Their holders must log in again.";
+const ENDS_BATCH_TOKENS: &str = "The key of the batch tokens that are valid at all sites is replaced. Their holders must log in again.";
 
 impl Replication {
     /// Creates an activation token. The request's transaction also admits the secondary, so both happen or neither.
@@ -115,13 +114,9 @@ impl Replication {
             return Err(cannot(&format!("no secondary has the id {id:?}; those that are known: {ids}")));
         };
         let mut reply = Reply::empty();
-        let key_warning = (record.was_activated() && txn.exists(&keys::shared_batch_token_key())?).then_some(ENDS_BATCH_TOKENS);
-        let risk = self.check_removal(call, &id, Removal::Revocation).await.map_err(|refusal| match (refusal, key_warning) {
-            (EngineError::Unavailable(text), Some(warning)) => EngineError::Unavailable(format!("{text} {warning}")),
-            (EngineError::Invalid(text), Some(warning)) => EngineError::Invalid(format!("{text} {warning}")),
-            (refusal, _) => refusal,
-        })?;
-        reply.warnings.extend(risk.into_iter().chain(key_warning.map(str::to_owned)));
+        let replaces_key = call.data().flag("replace_batch_token_key")? == Some(true);
+        reply.warnings.extend(self.check_removal(call, &id, Removal::Revocation).await?);
+        reply.warnings.extend(replaces_key.then(|| ENDS_BATCH_TOKENS.to_owned()));
         if let Some(member) = &record.member {
             reply.warnings.extend(self.voters_warning(txn, &id, member)?);
         }
@@ -133,7 +128,7 @@ impl Replication {
             ))));
         }
         txn.delete(keys::secondary(self.log, &id));
-        if record.was_activated() {
+        if replaces_key {
             self.revoke_shared_key(txn)?;
         }
         if let Some(member) = record.member

@@ -344,7 +344,7 @@ async fn a_primary_that_hears_nobody_does_as_it_was_told() {
     primary.token(&["default"]).await;
     let shared_key = || primary.node.context.store.get(&crate::base::keys::shared_batch_token_key()).unwrap().unwrap().value;
     let exposed_key = shared_key();
-    post(&primary, "primary/revoke-secondary", json!({ "id": "eu" })).await.unwrap();
+    post(&primary, "primary/revoke-secondary", json!({ "id": "eu", "replace_batch_token_key": true })).await.unwrap();
     write(&primary, "now").await.unwrap();
     primary.core.replication().ensure_shared_key().await;
     assert_ne!(shared_key(), exposed_key);

@@ -3,7 +3,8 @@
 use serde_json::json;
 
 use crate::support::portable::{add_app_role, log_in, lookup, new_secret_id, snapshot, start_pair, token_in};
-use crate::support::sync_replication::check;
+use crate::support::roles::TIMEOUT;
+use coffer_testkit::wait_for;
 
 #[test]
 fn a_restore_counts_the_tokens_whose_entity_or_auth_method_it_removes() {
@@ -25,11 +26,18 @@ fn a_restore_counts_the_tokens_whose_entity_or_auth_method_it_removes() {
 }
 
 #[test]
-fn the_revocation_of_a_site_warns_that_it_ends_batch_tokens() {
-    let folder = tempfile::tempdir().unwrap();
-    let [first, _second] = start_pair(folder.path());
-    for is_dry_run in [true, false] {
-        let request = json!({"id": "second", "dry_run": is_dry_run, "force": true});
-        check(first.active().put("sys/replication/performance/primary/revoke-secondary", &first.root, &request), 200, "batch tokens");
+fn the_revocation_of_a_site_ends_batch_tokens_only_on_request() {
+    for (replaces_key, expected) in [(false, 200), (true, 403)] {
+        let folder = tempfile::tempdir().unwrap();
+        let [first, second] = start_pair(folder.path());
+        let create = json!({"type": "batch", "policies": "default"});
+        let token_of_set = || {
+            let token = token_in(&second.active().put_ok("auth/token/create-orphan", &second.token, &create));
+            (lookup(first.active(), &token).0 == 200).then_some(token)
+        };
+        let token = wait_for("the set has a key", TIMEOUT, token_of_set).unwrap();
+        let request = json!({"id": "second", "force": true, "replace_batch_token_key": replaces_key});
+        let response = first.active().put_ok("sys/replication/performance/primary/revoke-secondary", &first.root, &request);
+        assert_eq!((response.to_string().contains("batch tokens"), lookup(first.active(), &token).0), (replaces_key, expected));
     }
 }

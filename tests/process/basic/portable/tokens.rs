@@ -202,7 +202,7 @@ fn a_filtered_site_gets_no_token_or_wrapped_response_of_what_it_lacks() {
 }
 
 #[test]
-fn orphan_batch_tokens_need_no_setting_and_stay_valid_at_home_when_a_site_is_revoked() {
+fn orphan_batch_tokens_need_no_setting_and_stay_valid_at_home_when_their_key_is_replaced() {
     let folder = tempfile::tempdir().unwrap();
     let [first, second, third] = Set::new(folder.path()).secondary("second").secondary("third").start();
     let create =
@@ -212,7 +212,7 @@ fn orphan_batch_tokens_need_no_setting_and_stay_valid_at_home_when_a_site_is_rev
     assert_eq!(statuses(&orphan), [200, 200]);
     assert_eq!(statuses(&create(&second, "auth/token/create")), [403, 200]);
 
-    replication_put(first.active(), &first.root, "primary/revoke-secondary", &json!({"id": "third"}));
+    replication_put(first.active(), &first.root, "primary/revoke-secondary", &json!({"id": "third", "replace_batch_token_key": true}));
     wait_until_equal(first.active(), second.active());
     assert_eq!(statuses(&create(&third, "auth/token/create-orphan")), [403, 403]);
     assert_eq!(statuses(&orphan), [403, 200]);
