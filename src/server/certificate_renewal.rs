@@ -17,11 +17,12 @@ use coffer_pool::run_blocking;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
-/// Checks the certificates of `listeners` at an interval, and when the node's state changes. Also deletes expired invitations.
+/// Checks the certificates of `listeners` at an interval, and when the node's state or an authority changes. Also deletes expired invitations.
 pub async fn run(core: Arc<Core>, folder: PathBuf, mut listeners: Vec<Arc<TlsIdentity>>, stop: CancellationToken) {
     let own_file = folder.join(NODE_CERT_FILE);
     listeners.retain(|tls| tls.cert_file() == own_file);
     let mut node_state = core.lifecycle().follow_node_state();
+    let authorities = core.replication().watch_api_authorities();
     loop {
         let state = node_state.borrow_and_update().clone();
         let check = async {
@@ -36,8 +37,10 @@ pub async fn run(core: Arc<Core>, folder: PathBuf, mut listeners: Vec<Arc<TlsIde
             {
                 tracing::debug!(%error, "failed to delete expired invitations, retrying");
             }
-            if let Ok(Err(_)) = tokio::time::timeout(CHECK_INTERVAL, node_state.changed()).await {
-                stop.cancelled().await;
+            tokio::select! {
+                Ok(()) = node_state.changed() => {}
+                () = authorities.changed() => {}
+                () = tokio::time::sleep(CHECK_INTERVAL) => {}
             }
         };
         if stop.run_until_cancelled(check).await.is_none() {
@@ -48,12 +51,14 @@ pub async fn run(core: Arc<Core>, folder: PathBuf, mut listeners: Vec<Arc<TlsIde
 
 async fn renew(core: &Core, file: &Path, listeners: &[Arc<TlsIdentity>]) -> anyhow::Result<()> {
     let now = core.context().now();
-    let current = NodeCertificate::parse(&tokio::fs::read_to_string(file).await?)?;
-    if !current.needs_renewal(now) {
+    let current_chain = tokio::fs::read_to_string(file).await?;
+    let current = NodeCertificate::parse(&current_chain)?;
+    let authority = core.replication().api_authority(&current.host)?;
+    if !current.needs_renewal(now) && authority.as_ref().is_none_or(|authority| authority.has_issued(&current_chain)) {
         return Ok(());
     }
-    let authority = core.replication().api_authority(&current.host)?;
     let authority = authority.with_context(|| format!("this cluster has no authority for {}", current.host))?;
+    anyhow::ensure!(authority.shares_root_with(&current_chain), "the authority for {} is of another root", current.host);
     let chain = authority.issue(&current.host, &current.public_key, now)?;
     let (file, listeners) = (file.to_owned(), listeners.to_vec());
     let install = move || -> anyhow::Result<()> {

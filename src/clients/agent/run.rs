@@ -62,9 +62,9 @@ pub async fn run(setup: Setup, reload: impl Fn() -> Option<(Config, Plan)>) -> R
     let _pid_file = config.pid_file.as_deref().map(PidFile::write).transpose()?;
     let (plans, plans_receiver) = watch::channel(Arc::new(plan));
     let mut parts = AgentTasks::new();
-    let discovery = discovery::run(connection.clone());
+    let (discovery, removals) = (discovery::run(connection.clone()), discovery::RemovalWatch::start(connection.clone()).await);
     spawn(&mut parts, &stop, async move {
-        discovery.await;
+        tokio::join!(discovery, removals.run());
         Ok(TaskExit::With(0))
     });
     let (sessions, mut awaited) = log_in(&mut parts, &config, &connection, cloud, template_namespace, plans_receiver, &doubts, &stop)?;

@@ -56,8 +56,8 @@ pub struct Client {
     token: Option<Secret<String>>,
     explain: Option<OutputOnly>,
     program: String,
-    /// Connection pools, by address.
-    agents: Arc<Mutex<HashMap<String, Agent>>>,
+    /// Connection pools by address, each with the number of removed sites that its TLS settings have.
+    agents: Arc<Mutex<HashMap<String, (Agent, usize)>>>,
     notices: Arc<Notices>,
 }
 
@@ -498,11 +498,13 @@ impl Client {
     fn agent(&self) -> Result<Agent, CallError> {
         let address = &self.connection.address;
         let mut agents = self.agents.lock();
-        if let Some(agent) = agents.get(address) {
+        // A new pool also ends the open connections and TLS sessions of a removed site.
+        let removals = self.connection.removals.count();
+        if let Some((agent, _)) = agents.get(address).filter(|(_, known)| *known == removals) {
             return Ok(agent.clone());
         }
         let agent = self.build_agent(address, false)?;
-        agents.insert(address.clone(), agent.clone());
+        agents.insert(address.clone(), (agent.clone(), removals));
         Ok(agent)
     }
 

@@ -12,6 +12,7 @@ use ureq::http::uri::Authority;
 use super::args::{Flag, Parsed};
 use super::failure::Failure;
 use super::rate_limit::RateLimit;
+use super::removals::Removals;
 use super::set_folder::SetFolder;
 use super::sites::{SITES_MAX, Site, Sites};
 use super::socket;
@@ -169,6 +170,8 @@ pub struct Connection {
     pub credentials: Option<Secret<String>>,
     /// The site at `address`, and those that replace it while it fails.
     pub sites: Arc<Sites>,
+    /// The sites whose certificates are void.
+    pub removals: Arc<Removals>,
     /// File with CA certificates.
     pub ca_cert: Option<String>,
     /// CA certificates in PEM.
@@ -248,6 +251,11 @@ impl Connection {
         Ok(connection)
     }
 
+    /// Reports whether other authorities than those of the system are trusted.
+    pub(crate) fn has_own_authorities(&self) -> bool {
+        self.ca_cert_text.is_some() || self.ca_cert.is_some() || self.ca_path.is_some()
+    }
+
     /// Trusts the authority of `folder`, unless the user has chosen another one.
     pub(crate) fn trust_by_default(&mut self, folder: &SetFolder) {
         if self.ca_cert.is_none() && self.ca_path.is_none() {
@@ -269,6 +277,7 @@ impl Connection {
             address: url.to_owned(),
             credentials: None,
             sites: Arc::default(),
+            removals: Arc::default(),
             ca_cert: None,
             ca_cert_text: ca_pem.map(str::to_owned),
             ca_path: None,
@@ -340,6 +349,7 @@ impl Connection {
             address: sites[0].address.clone(),
             credentials: sites[0].credentials.clone(),
             sites: Arc::new(Sites::new(sites)),
+            removals: Arc::default(),
             ca_cert: either("ca-cert", "CACERT", &file.ca_cert),
             ca_cert_text: environment("CACERT_BYTES"),
             ca_path: either("ca-path", "CAPATH", &file.ca_path),

@@ -150,6 +150,7 @@ impl Invocation {
         self.has_client = true;
         let client = Client::with_stored_token(Connection::read(&self.parsed)?, self.explain(), &self.program)?;
         let client = client.with_notices(self.notices.clone());
+        client.learn_removals_once().iter().for_each(|message| self.warn(message));
         Ok(match self.point_in_time("at")? {
             Some(time) => client.with_header(AT_HEADER, time),
             None => client,

@@ -36,6 +36,7 @@ mod rate_limit;
 mod recover;
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod reference;
+mod removals;
 mod resolver;
 mod route;
 mod set_folder;
@@ -70,6 +71,7 @@ pub use named_file::{InputFile, regular_file_at};
 pub use output::{json, value::go_text, yaml};
 use output::{screen, stdout::Stdout};
 pub use recover::{Recover, Recovery};
+pub use removals::{REMOVALS_INTERVAL, Removals};
 pub use route::clean_path;
 pub use sites::{Sites, decisions};
 pub use verify::{ShareSource, VerifySnapshot};

@@ -14,6 +14,8 @@ use coffer_types::Secret;
 const NODES: &str = "nodes";
 const CA_CERT: &str = "ca.crt";
 const CA_KEY: &str = "ca.key";
+/// Subfolder with the authority that replaces the present one, until all nodes have its certificates.
+const NEXT: &str = "next";
 
 /// A line of the list of nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -121,6 +123,21 @@ impl SetFolder {
         files::create_folder(&self.0, 0o700)?;
         key.map_or(Ok(()), |key| files::replace(&self.0.join(CA_KEY), key.expose(), 0o600, None))?;
         files::replace(&self.0.join(CA_CERT), certificate, 0o644, None)
+    }
+
+    /// Returns the folder of the next authority.
+    pub fn next(&self) -> Self {
+        Self(self.0.join(NEXT))
+    }
+
+    /// Deletes the authority of this folder, and the folder if that leaves it empty.
+    ///
+    /// # Errors
+    /// If a file cannot be removed.
+    pub fn delete_authority(&self) -> Result<(), Failure> {
+        [CA_CERT, CA_KEY].iter().try_for_each(|name| files::remove(&self.0.join(name)))?;
+        let _ = std::fs::remove_dir(&self.0);
+        Ok(())
     }
 
     /// Removes the nodes that `is_removed` selects, and appends those of `added` that are missing. Other lines stay as they are.

@@ -23,7 +23,11 @@ pub fn settings(connection: &Connection, url: &str) -> Result<Option<ClientConfi
     if url.starts_with("http://") {
         return Ok(None);
     }
-    let servers = if connection.skip_verify { TrustedServers::Any } else { TrustedServers::Certificates(authorities(connection)?) };
+    let servers = if connection.skip_verify {
+        TrustedServers::Any
+    } else {
+        TrustedServers::Without(authorities(connection)?, connection.removals.all())
+    };
     let identity = match &connection.client_cert {
         Some((cert, key)) => Some(ClientIdentity { chain: read_pem(cert, pem::certificates)?, key: read_pem(key, pem::private_key)? }),
         None => None,

@@ -82,6 +82,19 @@ static ENDPOINTS: &[Endpoint] = &[
     .access(Access::Sudo)
     .writes(WriteScope::Local)
     .rejects_unknown_fields(),
+    Endpoint::new(
+        "sites/removal-notes",
+        &[Update],
+        "Replaces the notes of removed sites that sys/sites/removals returns.",
+        SyncHandler(|_, call, txn| Replication::store_removal_notes(call, txn)),
+    )
+    .fields(Fields::Typed(&[&[Field::new(
+        "notes",
+        FieldType::List,
+        "All notes in PEM, as `site remove -compromised` signs them. Required.",
+    )]]))
+    .access(Access::Sudo)
+    .rejects_unknown_fields(),
 ];
 
 impl SystemApi for SitesApi {

@@ -170,6 +170,10 @@ pub fn api_authority(host: &str) -> RowKey {
 pub fn api_authorities() -> KeyPrefix {
     KeyPrefix::new(Scope::Node, "sys/sites/authority/")
 }
+/// The notes with which the operator has voided the authorities of stolen sites.
+pub fn site_removals() -> RowKey {
+    RowKey::shared("sys/replication/removals")
+}
 /// On a primary: details of the secondary called `id`.
 pub fn secondary(log: WalLog, id: &str) -> RowKey {
     RowKey::node(format!("{}{id}", secondaries(log).path))

@@ -64,6 +64,11 @@ impl NodeAddress {
         &self.host
     }
 
+    /// Reports whether the host of `other` is below this one's name, so that an authority for this node is valid for it too.
+    pub fn is_above(&self, other: &Self) -> bool {
+        other.host.strip_suffix(&self.host).is_some_and(|labels| labels.ends_with('.'))
+    }
+
     /// Returns the port of the API.
     pub fn port(&self) -> u16 {
         self.port

@@ -5,6 +5,7 @@
 //! Not here: certificates of the cluster port (`coffer_crypto::cert`), the engine `pki`.
 
 mod address;
+mod removal;
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -19,6 +20,7 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 pub use address::{INVITED_NODES_MAX, NodeAddress, check_site_id};
 use coffer_types::{Secret, Timestamp, Ttl, pem};
+pub use removal::{REMOVAL_NOTES_MAX, RemovalNote};
 
 const DAY_SECS: u64 = 24 * 3600;
 const ROOT_LIFE: Ttl = Ttl(20 * 365 * DAY_SECS);
@@ -28,6 +30,9 @@ pub const NODE_LIFE: Ttl = Ttl(90 * DAY_SECS);
 const RENEWAL_MARGIN: Duration = Duration::from_secs(60 * DAY_SECS);
 /// Certificates begin this much earlier, for clients with slow clocks.
 const CLOCK_SKEW: Duration = Duration::from_secs(3600);
+
+/// Begins the name of each root.
+const ROOT_NAME: &str = "Coffer root";
 
 /// File in the data folder with the certificate that a node renews, and its chain.
 pub const NODE_CERT_FILE: &str = "api.crt";
@@ -73,7 +78,7 @@ impl Authority {
     /// See [`AuthorityError`].
     pub fn generate_root(now: Timestamp) -> Result<Self, AuthorityError> {
         let key = generate_key_pair()?;
-        let params = authority_params("Coffer root", 1, now, now.plus(ROOT_LIFE))?;
+        let params = authority_params(ROOT_NAME, 1, now, now.plus(ROOT_LIFE))?;
         Self::from_pem(params.self_signed(&key)?.pem(), Secret::new(key.serialize_pem()))
     }
 
@@ -110,18 +115,45 @@ impl Authority {
     /// # Errors
     /// See [`AuthorityError`].
     pub fn generate_intermediate(&self, site: &str, nodes: &[NodeAddress], now: Timestamp) -> Result<Self, AuthorityError> {
-        let ip_subtree = |ip: IpAddr| GeneralSubtree::IpAddress(CidrSubnet::from_addr_prefix(ip, if ip.is_ipv4() { 32 } else { 128 }));
-        // A type of name without any subtree is unconstrained, so each type gets one that matches no server.
-        let mut permitted_subtrees = vec![GeneralSubtree::DnsName("invalid".to_owned()), ip_subtree([0, 0, 0, 0].into())];
-        for host in nodes.iter().map(NodeAddress::host) {
-            permitted_subtrees.push(host.parse().map_or_else(|_| GeneralSubtree::DnsName(host.to_owned()), ip_subtree));
-        }
-        let mut params = authority_params(&format!("Coffer site {site:.32}"), 0, now, self.not_after)?;
-        params.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-        params.use_authority_key_identifier_extension = true;
         let key = generate_key_pair()?;
-        Self::from_pem(params.signed_by(&key, &self.issuer()?)?.pem(), Secret::new(key.serialize_pem()))
+        let certificate = self.certify(intermediate_params(site, nodes, now)?, &key)?;
+        Self::from_pem(certificate, Secret::new(key.serialize_pem()))
+    }
+
+    /// As [`Self::generate_intermediate`], with two certificates for one key: clients of this root and of the `next` one accept its
+    /// servers. Also returns the certificate from `next`, which belongs in its clients' trust store: OpenSSL tries only the first
+    /// issuer in a server's chain, but prefers a trusted one.
+    ///
+    /// # Errors
+    /// See [`AuthorityError`].
+    pub fn generate_cross_signed(
+        &self,
+        next: &Self,
+        site: &str,
+        nodes: &[NodeAddress],
+        now: Timestamp,
+    ) -> Result<(Self, String), AuthorityError> {
+        let (key, params) = (generate_key_pair()?, intermediate_params(site, nodes, now)?);
+        let (own, of_next) = (self.certify(params.clone(), &key)?, next.certify(params, &key)?);
+        Ok((Self::from_pem(own + &of_next, Secret::new(key.serialize_pem()))?, of_next))
+    }
+
+    /// Signs a certificate that expires with this authority.
+    fn certify(&self, mut params: CertificateParams, key: &KeyPair) -> Result<String, AuthorityError> {
+        params.not_after = date_time_ymd(1970, 1, 1) + Duration::from_secs(self.not_after.secs());
+        params.use_authority_key_identifier_extension = true;
+        Ok(params.signed_by(key, &self.issuer()?)?.pem())
+    }
+
+    /// Reports whether this authority has issued the first certificate of `chain`.
+    pub fn has_issued(&self, chain: &str) -> bool {
+        names_in(chain).first().zip(names_in(&self.certificate).first()).is_some_and(|((_, issuer), (subject, _))| issuer == subject)
+    }
+
+    /// Reports whether the certificates of this authority lead to a root of `chain`, so that some of its clients accept them.
+    pub fn shares_root_with(&self, chain: &str) -> bool {
+        let others = names_in(chain);
+        names_in(&self.certificate).iter().any(|(_, issuer)| others.iter().any(|(_, other)| other == issuer))
     }
 
     /// Issues the certificate of a node for a public key in PEM. Returns it with its chain below the root.
@@ -150,10 +182,7 @@ impl Authority {
             block.and_then(|block| SubjectPublicKeyInfo::from_der(&block.der).ok()).ok_or(AuthorityError::Invalid("public key"))?;
         // Some clients apply name constraints to a common name that looks like a host.
         let mut params = params("Coffer node", now, now.plus(NODE_LIFE).min(self.not_after))?;
-        params.subject_alt_names = vec![match host.parse() {
-            Ok(ip) => SanType::IpAddress(ip),
-            Err(_) => SanType::DnsName(host.try_into()?),
-        }];
+        params.subject_alt_names = vec![host_name(host)?];
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
@@ -170,6 +199,62 @@ impl Authority {
         let chain = pem::certificates(self.certificate.as_bytes()).unwrap_or_default();
         chain.into_iter().next().ok_or(AuthorityError::Invalid("certificate"))
     }
+}
+
+/// Reports whether a certificate has the name of a root that `coffer setup` generates.
+pub fn is_root_of_set(certificate: &CertificateDer<'_>) -> bool {
+    X509Certificate::from_der(certificate).is_ok_and(|(_, parsed)| common_name(&parsed).starts_with(ROOT_NAME))
+}
+
+fn common_name<'c>(certificate: &'c X509Certificate<'_>) -> &'c str {
+    certificate.subject().iter_common_name().next().and_then(|name| name.as_str().ok()).unwrap_or_default()
+}
+
+/// Returns the encoded subject and issuer of each certificate.
+fn names_in(chain: &str) -> Vec<(Vec<u8>, Vec<u8>)> {
+    let names = |der: &CertificateDer<'_>| {
+        X509Certificate::from_der(der).ok().map(|(_, parsed)| (parsed.subject().as_raw().to_vec(), parsed.issuer().as_raw().to_vec()))
+    };
+    pem::certificates(chain.as_bytes()).unwrap_or_default().iter().filter_map(names).collect()
+}
+
+/// Returns the name of a site's authorities, before the random number. A common name has at most 64 characters.
+fn site_authority_name(site: &str) -> String {
+    format!("Coffer site {site:.32}")
+}
+
+fn intermediate_params(site: &str, nodes: &[NodeAddress], now: Timestamp) -> Result<CertificateParams, AuthorityError> {
+    let ip_subtree = |ip: IpAddr| GeneralSubtree::IpAddress(CidrSubnet::from_addr_prefix(ip, if ip.is_ipv4() { 32 } else { 128 }));
+    // A type of name without any subtree is unconstrained, so each type gets one that matches no server.
+    let mut permitted_subtrees = vec![GeneralSubtree::DnsName("invalid".to_owned()), ip_subtree([0, 0, 0, 0].into())];
+    for host in nodes.iter().map(NodeAddress::host) {
+        permitted_subtrees.push(host.parse().map_or_else(|_| GeneralSubtree::DnsName(host.to_owned()), ip_subtree));
+    }
+    let mut params = authority_params(&site_authority_name(site), 0, now, now)?;
+    params.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    Ok(params)
+}
+
+fn host_name(host: &str) -> Result<SanType, rcgen::Error> {
+    Ok(match host.parse() {
+        Ok(ip) => SanType::IpAddress(ip),
+        Err(_) => SanType::DnsName(host.try_into()?),
+    })
+}
+
+/// Returns the hosts in the alternative names of a certificate.
+fn hosts_of(certificate: &X509Certificate<'_>) -> Vec<String> {
+    let host = |name: &GeneralName<'_>| match name {
+        GeneralName::DNSName(name) => Some((*name).to_owned()),
+        GeneralName::IPAddress(bytes) => {
+            let ip = <[u8; 4]>::try_from(*bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
+            ip.ok().map(|ip| ip.to_string())
+        }
+        _ => None,
+    };
+    let names = certificate.subject_alternative_name().ok().flatten();
+    names.iter().flat_map(|names| &names.value.general_names).filter_map(host).collect()
 }
 
 /// Verifies the certificate of a server as a client that trusts `issuer` does.
@@ -197,16 +282,7 @@ impl NodeCertificate {
     /// If the text has no certificate of a server.
     pub fn parse(chain: &str) -> Result<Self, AuthorityError> {
         inspect(chain, |parsed| {
-            let names = parsed.subject_alternative_name().ok().flatten();
-            let host = match names.as_ref().and_then(|names| names.value.general_names.first()) {
-                Some(GeneralName::DNSName(name)) => Some((*name).to_owned()),
-                Some(GeneralName::IPAddress(bytes)) => {
-                    let ip = <[u8; 4]>::try_from(*bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
-                    ip.ok().map(|ip| ip.to_string())
-                }
-                _ => None,
-            };
-            let host = host.ok_or(AuthorityError::Invalid("certificate's host"))?;
+            let host = hosts_of(parsed).into_iter().next().ok_or(AuthorityError::Invalid("certificate's host"))?;
             Ok(Self { host, public_key: pem::encode("PUBLIC KEY", parsed.public_key().raw), not_after: not_after(parsed) })
         })
     }
@@ -316,6 +392,19 @@ mod tests {
                 assert_eq!(site.check_host(host, NOW).is_ok(), host == invited, "{invited} {host}");
             }
         }
+    }
+
+    #[test]
+    fn clients_of_either_root_accept_a_cross_signed_authority() {
+        let [root, next, other] = [(); 3].map(|()| Authority::generate_root(NOW).unwrap());
+        let (nodes, public_key) = ([NodeAddress::parse("eu1").unwrap()], public_key_of(&generate_key().unwrap()).unwrap());
+        let former_chain = root.generate_intermediate("eu", &nodes, NOW).unwrap().issue("eu1", &public_key, NOW).unwrap();
+        let (site, _) = root.generate_cross_signed(&next, "eu", &nodes, NOW).unwrap();
+        let chain = site.issue("eu1", &public_key, NOW).unwrap();
+        assert_eq!([&root, &next, &other].map(|root| verifies(root, &chain, "eu1")), [true, true, false]);
+        assert!(!verifies(&next, &former_chain, "eu1"));
+        assert!(site.has_issued(&chain) && !site.has_issued(&former_chain));
+        assert!(site.shares_root_with(&former_chain) && !other.generate_intermediate("eu", &nodes, NOW).unwrap().shares_root_with(&chain));
     }
 
     #[test]

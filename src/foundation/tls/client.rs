@@ -10,12 +10,15 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use super::PROVIDER;
 use super::any_certificate::AnyCertificate;
 use super::trusted::TrustedServer;
+use coffer_authority::RemovalNote;
 
 /// Servers that a client trusts.
 #[derive(Clone, Debug)]
 pub enum TrustedServers {
     /// Servers with one of these certificates, or with one that such an authority has issued.
     Certificates(Vec<CertificateDer<'static>>),
+    /// As `Certificates`, except for the servers of removed sites.
+    Without(Vec<CertificateDer<'static>>, Vec<RemovalNote>),
     /// Any server.
     Any,
 }
@@ -44,7 +47,8 @@ pub fn client_config(
     versions: &[&'static SupportedProtocolVersion],
 ) -> Result<ClientConfig, String> {
     let verifier: Arc<dyn ServerCertVerifier> = match servers {
-        TrustedServers::Certificates(certificates) => Arc::new(TrustedServer::new(certificates)?),
+        TrustedServers::Certificates(certificates) => Arc::new(TrustedServer::new(certificates, Vec::new())?),
+        TrustedServers::Without(certificates, removals) => Arc::new(TrustedServer::new(certificates, removals)?),
         TrustedServers::Any => Arc::new(AnyCertificate),
     };
     let builder = ClientConfig::builder_with_provider(PROVIDER.clone()).with_protocol_versions(versions);

@@ -15,12 +15,14 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use x509_parser::prelude::{ExtendedKeyUsage, FromDer, X509Certificate};
 
 use super::PROVIDER;
+use coffer_authority::RemovalNote;
 
 /// Verifies servers.
 #[derive(Debug)]
 pub(super) struct TrustedServer {
     authorities: Arc<WebPkiServerVerifier>,
     configured: Vec<CertificateDer<'static>>,
+    removals: Vec<RemovalNote>,
 }
 
 /// Verifies clients, each of which must present a certificate.
@@ -33,9 +35,10 @@ pub(super) struct TrustedClient {
 impl TrustedServer {
     /// # Errors
     /// If `configured` contains no usable certificate.
-    pub(super) fn new(configured: Vec<CertificateDer<'static>>) -> Result<Self, String> {
+    pub(super) fn new(mut configured: Vec<CertificateDer<'static>>, removals: Vec<RemovalNote>) -> Result<Self, String> {
+        configured.retain(|certificate| !removals.iter().any(|note| note.voids(certificate)));
         let authorities = WebPkiServerVerifier::builder_with_provider(roots(&configured)?, PROVIDER.clone()).build();
-        Ok(Self { authorities: authorities.map_err(|error| error.to_string())?, configured })
+        Ok(Self { authorities: authorities.map_err(|error| error.to_string())?, configured, removals })
     }
 }
 
@@ -57,6 +60,9 @@ impl ServerCertVerifier for TrustedServer {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
+        if let Some(note) = self.removals.iter().find(|note| others.iter().chain([own]).any(|certificate| note.voids(certificate))) {
+            return Err(rustls::Error::General(format!("the certificate is of the site {:?}, which was removed as stolen", note.site())));
+        }
         match configured_authority(&self.configured, own) {
             Some(certificate) => {
                 check_alone(&certificate, now, |usage| usage.server_auth)?;

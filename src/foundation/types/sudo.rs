@@ -62,6 +62,7 @@ const PATHS: &[&str] = &[
     "sys/sites/authority",
     "sys/sites/invitations",
     "sys/sites/invitations/+",
+    "sys/sites/removal-notes",
     "sys/step-down",
     "sys/storage/raft/snapshot-auto/config",
     "sys/storage/raft/snapshot-auto/config/+",

@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use crate::support::TIMEOUT;
 use crate::support::machines::{Machine, ssh_function};
 use crate::support::manual::{bash, shows};
-use coffer_authority::{Authority, NODE_LIFE, NodeCertificate};
+use coffer_authority::{Authority, NODE_LIFE, NodeAddress, NodeCertificate};
 use coffer_testkit::wait_until;
 use coffer_types::{Clock as _, Secret, SystemClock, Timestamp};
 
@@ -140,6 +140,9 @@ fn an_invalid_invitation_names_its_cause_and_changes_nothing() {
     operator.fails("coffer site invite eu $m2", "The name \"eu\" is taken");
     operator.fails("coffer site invite ap $m1", "is taken by a node of another site");
     operator.fails("coffer site invite ap $m2 $m2", "named twice");
+    operator.run("coffer site invite sa sa.site.localhost >sa");
+    operator.fails("coffer site invite ap site.localhost", "a name below the other");
+    operator.prints("coffer site invite -dry-run ap sa.site.localhost:9200; coffer site invite revoke sa", "can impersonate the other");
     operator.fails("VAULT_TOKEN=$(coffer token create -policy=default -field=token) coffer site invite ap $m2", "permission denied");
     operator.prints("coffer site invite -dry-run us $m2; join $m1 us -dry-run", "dry run … cluster_name = \"us\"");
     operator.run("coffer site invite revoke old; coffer site invite ap $m2 >ap; coffer site invite revoke ap");
@@ -265,6 +268,43 @@ fn nodes_renew_their_certificates_and_the_operator_renews_an_expired_one() {
 }
 
 #[test]
+fn the_authority_is_replaced_while_clients_of_either_root_work() {
+    let operator = Operator::with_first_node(4, "-include=seal.hcl");
+    operator.run(
+        "coffer site invite -add eu $m1 >eu; join $m1 eu -include=seal.hcl; coffer site invite us $m2 >us; join $m2 us -include=seal.hcl",
+    );
+    operator.run("cp -r .config/coffer/set former; ssh $m2 sudo systemctl stop coffer");
+    operator.fails("coffer site replace-authority", &format!("Nothing was changed … {}", operator.machines[2].address));
+    operator.run("ssh $m2 sudo systemctl restart coffer");
+    operator.eventually("coffer status -address=$m2", "Sealed false");
+    let with_line_deleted = |line: usize| {
+        format!("cp -r former short{line}; sed -i {line}d short{line}/nodes; COFFER_SET=short{line} coffer site replace-authority -dry-run")
+    };
+    operator.fails(&with_line_deleted(2), "eu: its node … would be locked out");
+    operator.fails(&with_line_deleted(3), "lacks the site \"us\"");
+
+    // Without portable tokens, each run reaches one site.
+    operator.fails("coffer site replace-authority", "All nodes of \"eu\" … not replaced yet … us: … permission denied");
+    operator.run("cmp former/ca.crt .config/coffer/set/ca.crt; login -address=$m2");
+    operator.prints("coffer site replace-authority; test ! -e .config/coffer/set/next", "Success! The set has a new authority");
+    operator.fails("cmp former/ca.key .config/coffer/set/ca.key", "differ");
+    operator.run(
+        "for file in former/ca.crt .config/coffer/set/ca.crt; do for machine in $m0 $m1 $m2; do
+           coffer status -ca-cert=$file -address=$machine
+           curl -sS --cacert $file https://$machine/v1/sys/health
+         done; done",
+    );
+    operator.prints("login; coffer site invite ap $m3 >ap; join $m3 ap -include=seal.hcl", "is a node of the site");
+
+    let foreign = Authority::generate_root(SystemClock.now()).unwrap();
+    let foreign = foreign.generate_intermediate("eu", &[NodeAddress::parse("127.0.0.1").unwrap()], SystemClock.now()).unwrap();
+    for (name, text) in [("foreign.crt", foreign.certificate()), ("foreign.key", foreign.key().expose())] {
+        fs::write(operator.home.path().join(name), text).unwrap();
+    }
+    operator.fails("coffer write sys/sites/authority addresses=$m0 certificate=@foreign.crt private_key=@foreign.key", "of another root");
+}
+
+#[test]
 fn operators_keep_their_own_authority() {
     let operator = Operator::new(2);
     let root = Authority::generate_root(SystemClock.now()).unwrap();
@@ -284,7 +324,9 @@ fn operators_keep_their_own_authority() {
 
 mod alone {
     use super::*;
+    use crate::support::agent::Agent;
     use crate::support::manual::page_blocks;
+    use coffer_testkit::free_ports;
 
     #[test]
     fn the_last_site_replaces_the_two_others() {
@@ -356,14 +398,41 @@ mod alone {
         let without_sites =
             "cp -r .config/coffer/set plain; sed -i 's/#.*//' plain/nodes; COFFER_SET=plain coffer site remove -compromised ap";
         operator.fails(without_sites, "Nothing was changed … Append `# SITE`");
+        operator.prints(
+            "cp -r .config/coffer/set keyless; rm keyless/ca.key; COFFER_SET=keyless coffer site remove -compromised -dry-run ap",
+            &format!("Without ca.key … out of all clients: https://{}", operator.machines[2].address),
+        );
         operator.fails("coffer site remove -compromised nowhere", "has revoked no site");
         operator.prints("coffer site remove -compromised -dry-run ap", "dry run … app/: all secrets");
+
+        // An application's proxy, and a colleague's command line, prefer the stolen site.
+        operator.run("mkdir proxy; cp .config/coffer/set/ca.crt former.crt; cp -r .config/coffer/set colleague");
+        operator.run("sed -i '3!d' colleague/nodes; head -n 2 .config/coffer/set/nodes >>colleague/nodes");
+        let proxy_address = format!("127.0.0.1:{}", free_ports());
+        let sites = [2, 0, 1].map(|machine| format!("https://{}", operator.machines[machine].address)).join(",");
+        let config = format!(
+            "vault {{\naddress = {sites:?}\nca_cert = \"../former.crt\"\n}}\napi_proxy {{}}\ncache {{}}\n\
+             listener \"tcp\" {{\naddress = {proxy_address:?}\ntls_disable = true\n}}"
+        );
+        let start_proxy = || Agent::start_with(&operator.home.path().join("proxy"), &config, &[("COFFER_SET", "state")]);
+        let proxy = start_proxy();
+        let site_behind = |client: &str| format!("{client} coffer read -field=cluster_name sys/health | sed 's/^/site: /'");
+        let behind_proxy = site_behind(&format!("VAULT_ADDR=http://{proxy_address}"));
+        operator.eventually(&behind_proxy, "site: ap");
 
         let runbook = page_blocks("runbooks/stolen-site", &[]);
         operator.prints(&runbook[0], "is shut out. All portable tokens are revoked … app/: all secrets");
         operator.fails(use_stolen_token, "permission denied");
         operator.fails("join $m3 sa", "was revoked");
         operator.eventually("coffer read -tls-skip-verify -address=$m2 sys/replication/performance/status", "was revoked");
+        operator.run(
+            "export VAULT_ADDR=https://$m2 VAULT_SKIP_VERIFY=1 VAULT_TOKEN=$(tail -n 1 stolen-token)
+             coffer write sys/replication/performance/secondary/promote force=true",
+        );
+        operator.eventually("curl -sk https://$m2/v1/sys/ready", "\"ready\":true");
+        operator.eventually(&behind_proxy, "site: eu");
+        operator.prints(&site_behind("COFFER_SET=colleague"), "was removed as stolen … site: eu");
+        operator.fails("COFFER_SET=colleague coffer status -address=$m2", "which was removed as stolen");
         operator.eventually("login; coffer health", "A compromised site has the root key: ap");
         operator.prints(&runbook[1], "Replaces Root Key true");
         operator.prints(
@@ -371,10 +440,27 @@ mod alone {
                for key in $(sed -n 's/^Key [123]: //p' new-keys); do coffer operator rekey -verify $key; done"#,
             "The new keys are active",
         );
-        operator.prints(&runbook[2], "\"root_key_exposed\": false");
+        operator.prints(&runbook[3], "\"root_key_exposed\": false");
         operator.eventually("coffer kv put app/new v=later; coffer kv get -address=$m1 -field=v app/new", "later");
         operator.eventually("coffer read -address=$m1 -field=root_key_epoch sys/key-status", "1");
         assert!(!operator.attempt("coffer health").1.contains("compromised"));
         assert_eq!(operator.run("coffer read -address=$m0 -field=generation sys/replication/performance/status").trim(), "1");
+
+        operator.prints(&runbook[2], "Success! The set has a new authority");
+        let curl = |file: &str, machine: &str| format!("curl -sS --cacert {file} https://{machine}/v1/sys/health");
+        for (file, machine) in [("former.crt", "$m0"), ("former.crt", "$m2"), (".config/coffer/set/ca.crt", "$m1")] {
+            operator.prints(&curl(file, machine), "\"sealed\":false");
+        }
+        operator.fails(&curl(".config/coffer/set/ca.crt", "$m2"), "certificate");
+
+        // A proxy that reaches only the thief has stored the note.
+        drop(proxy);
+        operator.run("ssh $m0 sudo systemctl stop coffer; ssh $m1 sudo systemctl stop coffer");
+        let _proxy = start_proxy();
+        operator.eventually(
+            &format!("curl -s http://{proxy_address}/v1/sys/health; curl -s http://{proxy_address}/v1/sys/seal-status"),
+            "error",
+        );
+        assert!(!operator.attempt(&behind_proxy).1.contains("site: ap"));
     }
 }

@@ -49,7 +49,7 @@ impl Sites {
         Self { first_cluster, ..Self::new(self.configured.clone()) }
     }
 
-    fn all(&self) -> Vec<Arc<Site>> {
+    pub(crate) fn all(&self) -> Vec<Arc<Site>> {
         self.configured.iter().chain(self.learned.lock().iter()).cloned().collect()
     }
 

@@ -6,12 +6,12 @@
 use serde_json::{Map, json};
 
 use super::secondaries::TOKEN_TTL;
-use crate::base::{WriteError, keys};
+use crate::base::{RowVersion, WriteError, keys};
 use crate::set::activation::public_key;
 use crate::set::record::{Exposure, InvitationRecord, InvitedNode, SecondaryRecord, StoredAuthority, is_valid_id, read_all};
 use crate::set::site::cannot;
 use crate::set::{Replication, dry_run};
-use coffer_authority::{Authority, AuthorityError, INVITED_NODES_MAX, NodeAddress, check_site_id};
+use coffer_authority::{Authority, AuthorityError, INVITED_NODES_MAX, NodeAddress, REMOVAL_NOTES_MAX, RemovalNote, check_site_id};
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_base62;
 use coffer_crypto::mac::sha256;
@@ -115,7 +115,7 @@ impl Replication {
         Ok(())
     }
 
-    /// A site needs no message for this, so it also holds at one that was away from the theft to the rekey.
+    /// Reports whether a theft or a new root key has ended `invitation`. That needs no message, so it also holds at a site that was away.
     fn is_revoked_by_theft(&self, txn: &mut Txn, invitation: &InvitationRecord) -> Result<bool, EngineError> {
         Ok(Exposure::read(txn)?.is_some() || invitation.precedes(self.root_key_epoch()?))
     }
@@ -250,6 +250,31 @@ impl Replication {
         Ok(Reply::empty())
     }
 
+    /// Replaces the notes of removed sites. The server lacks the root, so clients verify them.
+    pub(crate) fn store_removal_notes(call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+        let notes = call.data().texts("notes")?.unwrap_or_default();
+        if !(1..=REMOVAL_NOTES_MAX).contains(&notes.len()) {
+            return Err(cannot(&format!("notes must have between 1 and {REMOVAL_NOTES_MAX} items")));
+        }
+        let notes = notes.iter().map(|text| RemovalNote::parse(text).map(|note| note.pem()));
+        txn.put_json(keys::site_removals(), &notes.collect::<Result<Vec<_>, _>>().map_err(invalid)?);
+        txn.mark_critical();
+        Ok(Reply::empty())
+    }
+
+    /// Returns the notes of removed sites, in PEM.
+    ///
+    /// # Errors
+    /// If the node is sealed, or the row is damaged.
+    pub fn removal_notes(&self) -> Result<Vec<String>, EngineError> {
+        Ok(self.site.begin()?.get_json(&keys::site_removals())?.unwrap_or_default())
+    }
+
+    /// Returns a version that changes with the authorities of [`Self::api_authority`].
+    pub fn watch_api_authorities(&self) -> RowVersion {
+        RowVersion::new(&self.ctx.caches, "API authorities", [keys::api_authorities().into()])
+    }
+
     /// Returns the authority that renews the API certificate of `host`.
     ///
     /// # Errors
@@ -262,7 +287,12 @@ impl Replication {
 
 fn put_authority(txn: &mut Txn, node: &NodeAddress, authority: &StoredAuthority) -> Result<(), EngineError> {
     let key = keys::api_authority(node.host());
-    if !txn.exists(&key)? && txn.children(&keys::api_authorities(), None, AUTHORITIES_MAX)?.len() >= AUTHORITIES_MAX {
+    let earlier = txn.get_json::<StoredAuthority>(&key)?;
+    if earlier.as_ref().is_some_and(|earlier| !authority.open().is_ok_and(|opened| opened.shares_root_with(&earlier.certificate))) {
+        let host = node.host();
+        return Err(cannot(&format!("the authority is of another root than the present one of {host}: use `site replace-authority`")));
+    }
+    if earlier.is_none() && txn.children(&keys::api_authorities(), None, AUTHORITIES_MAX)?.len() >= AUTHORITIES_MAX {
         return Err(cannot(&format!("a cluster stores authorities for at most {AUTHORITIES_MAX} hosts")));
     }
     txn.put_json(key, authority);

@@ -124,6 +124,12 @@ static ENDPOINTS: &[Endpoint] = &[
         SyncHandler(|request| result(request.core.seal().status())),
     )
     .id("seal-status"),
+    endpoint(
+        "sites/removals",
+        &[Read],
+        "Returns the signed notes that void the certificates of stolen sites.",
+        SyncHandler(|request| removal_notes(request.core)),
+    ),
     endpoint("leader", &[Read], "Returns the address of the active node.", SyncHandler(|request| leader(request.core))).id("leader-status"),
     endpoint("init", &[Read], "Returns whether the cluster is initialized.", SyncHandler(|request| is_initialized(request.core)))
         .id("read-initialization-status"),
@@ -152,6 +158,13 @@ fn leader(core: &Core) -> HttpResponse {
     match core.leader() {
         Ok(status) => HttpResponse::json(200, &status),
         Err(sealed) => HttpResponse::error(503, sealed.to_string()),
+    }
+}
+
+fn removal_notes(core: &Core) -> HttpResponse {
+    match core.replication().removal_notes() {
+        Ok(notes) => HttpResponse::json(200, &json!({ "notes": notes })),
+        Err(error) => HttpResponse::error(503, error.to_string()),
     }
 }
 

@@ -2,15 +2,19 @@
 //!
 //! The stolen site never receives the token, and each other site confirms its new certificate through its own API.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
-use super::live_sites::LiveSites;
+use super::live_sites::{LiveSite, LiveSites};
 use super::remove::Removal;
 use super::{items, texts};
 use crate::call::ApiCall;
 use crate::failure::{Failure, Outcome};
 use crate::invocation::Invocation;
 use crate::set_folder::SetFolder;
+use coffer_authority::{Authority, NodeAddress, RemovalNote};
+use coffer_types::{Clock as _, SystemClock, pem};
 
 const FAILED: &str = "Error shutting out the site";
 const DR_STATUS: &str = "sys/replication/dr/status";
@@ -29,6 +33,15 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
     let is_member = !stolen_nodes.is_empty() || !before["members"][id].is_null();
     let removal = is_member.then(|| Removal::plan(&sites, &folder, id, true)).transpose()?;
     removal.iter().flat_map(|removal| &removal.warnings).for_each(|warning| run.warn(&format!("WARNING! {warning}")));
+    let root = folder.authority()?;
+    if root.is_none() {
+        run.warn(&format!(
+            "WARNING! Without ca.key, clients still trust {id:?}. Revoke the certificates of its nodes at your authority, and take \
+             these addresses out of all clients: {}",
+            addresses_of(id, &stolen_nodes, primary)
+        ));
+    }
+    let mut problems = Vec::new();
     let report = if run.is("dry-run") {
         before
     } else {
@@ -36,16 +49,29 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
             removal.execute(run)?;
             removal.delete_settings()?;
         }
+        if let Some(root) = &root {
+            problems.extend(void_authorities(root, &folder, id, primary)?);
+        }
         // This call revokes a portable token of the operator, so it comes last.
         let report = primary.call(FAILED, ApiCall::put(COMPROMISED, json!({ "id": id, "force": is_member || run.is("force") })))?;
         folder.update_nodes(|node| node.site == id, &[])?;
         report
     };
-    let problems = if run.is("dry-run") { Vec::new() } else { unconfirmed_members(&report, &find_survivors()?) };
+    if !run.is("dry-run") {
+        problems.extend(unconfirmed_members(&report, &find_survivors()?));
+    }
     if run.is_structured() {
         run.print_structured(&json!({ "site": id, "dry_run": run.is("dry-run"), "report": report, "problems": problems }));
     } else {
         print_report(run, &report, problems.is_empty());
+        if root.is_some() && !run.is("dry-run") {
+            run.print(&format!(
+                "Coffer's command line, agent and proxy now reject its certificates. Other clients trust it until you run `{} site \
+                 replace-authority`. Until then, take these addresses out of them: {}",
+                run.program,
+                addresses_of(id, &stolen_nodes, primary)
+            ));
+        }
     }
     if problems.is_empty() {
         return Ok(0);
@@ -54,6 +80,40 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
         "The site {id:?} is removed, but other sites are still exposed:\n  {}\nStart or remove them, log in again, and repeat this command.",
         problems.join("\n  ")
     )))
+}
+
+fn addresses_of(id: &str, listed: &[String], primary: &LiveSite) -> String {
+    let advertised = primary.member(id).and_then(|member| member["api_address"].as_str());
+    let addresses = BTreeSet::from_iter(listed.iter().map(String::as_str).chain(advertised));
+    if addresses.is_empty() { "those of its nodes".to_owned() } else { Vec::from_iter(addresses).join(" ") }
+}
+
+/// Signs the note of the removal, and stores all notes here and in the set. Returns a problem if other clients can't learn of it.
+fn void_authorities(root: &Authority, folder: &SetFolder, id: &str, primary: &LiveSite) -> Result<Option<String>, Failure> {
+    // An unfinished replacement may have given the stolen site an authority of the next root.
+    folder.next().delete_authority()?;
+    let listed = Vec::from_iter(folder.nodes()?.into_iter().filter_map(|node| Some((NodeAddress::parse(&node.url).ok()?, node.site))));
+    let is_own = |host: &&str| listed.iter().all(|(node, site)| node.host() != *host || site == id);
+    let hosts = Vec::from_iter(listed.iter().map(|(node, _)| node.host()).filter(is_own));
+
+    let removals = &primary.client.connection().removals;
+    let roots = pem::certificates(root.certificate().as_bytes()).unwrap_or_default();
+    // The stolen site may have written notes of its own.
+    let stored = primary.client.clone().with_token(None).data(ApiCall::get("sys/sites/removals")).unwrap_or_default();
+    for note in texts(&stored["notes"]).iter().filter_map(|text| RemovalNote::parse(text).ok()) {
+        if note.is_signed_by(&roots) && !removals.all().contains(&note) {
+            removals.add(&note)?;
+        }
+    }
+    let is_listed = listed.iter().any(|(_, site)| site == id);
+    let signed_notes = || removals.all().into_iter().filter(|note| note.is_signed_by(&roots));
+    if is_listed || primary.member(id).is_some() || !signed_notes().any(|note| note.site() == id) {
+        removals.add(&root.sign_removal(id, &hosts, SystemClock.now())?)?;
+    }
+    let notes = Vec::from_iter(signed_notes().map(|note| note.pem()));
+    let published =
+        primary.call("the note of the removal is not stored", ApiCall::put("sys/sites/removal-notes", json!({ "notes": notes })));
+    Ok(published.err().map(|failure| failure.text))
 }
 
 /// A DR secondary can act as a node of the site that it copies, whatever is revoked there.

@@ -2,6 +2,8 @@
 //!
 //! The primary stores the invitation of a new site. An existing site stores the one for its further nodes.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Map, Value, json};
 
 use super::live_sites::{LiveSite, LiveSites};
@@ -85,14 +87,16 @@ impl Draft {
                 folder.path().display()
             )));
         }
+        if !run.is("own-certificates") {
+            check_hosts(run, &nodes, folder.nodes()?.iter().filter(|listed| is_other(listed)))?;
+        }
         let client = run.client()?;
         let mut connection = client.connection().clone();
         if connection.skip_verify || !connection.address.starts_with("https://") {
             return Err(Failure::local("An invitation is worth the root key, so it needs an address with TLS, and no -tls-skip-verify"));
         }
         let (root, ca_pem) = if run.is("own-certificates") {
-            let is_custom = connection.ca_cert_text.is_some() || connection.ca_cert.is_some() || connection.ca_path.is_some();
-            let authorities = is_custom.then(|| crate::tls::authorities(&connection)).transpose()?;
+            let authorities = connection.has_own_authorities().then(|| crate::tls::authorities(&connection)).transpose()?;
             (None, authorities.map(|authorities| authorities.iter().map(|der| pem::encode("CERTIFICATE", der)).collect()))
         } else {
             let missing =
@@ -167,6 +171,26 @@ impl Draft {
         }
         0
     }
+}
+
+/// The authority of a site is valid for all ports of its hosts, and for all names below them.
+fn check_hosts<'a>(run: &Invocation, nodes: &[NodeAddress], others: impl Iterator<Item = &'a ListedNode>) -> Result<(), Failure> {
+    let mut shared_hosts = BTreeSet::new();
+    for (other, site) in others.filter_map(|listed| Some((NodeAddress::parse(&listed.url).ok()?, &listed.site))) {
+        if let Some(node) = nodes.iter().find(|node| node.is_above(&other) || other.is_above(node)) {
+            return Err(Failure::local(format!(
+                "One of {} and {}, a node of {site:?}, is a name below the other, so one site could impersonate the other. Choose \
+                 another name.",
+                node.host(),
+                other.host()
+            )));
+        }
+        shared_hosts.extend(nodes.iter().map(NodeAddress::host).filter(|host| *host == other.host()));
+    }
+    for host in shared_hosts {
+        run.warn(&format!("WARNING! Another site has a node at {host} too. If one of them is stolen, it can impersonate the other."));
+    }
+    Ok(())
 }
 
 pub(super) fn invitation_path(site: &str) -> String {

@@ -6,6 +6,7 @@ mod live_sites;
 mod protect;
 mod remove;
 mod renew;
+mod replace_authority;
 
 use serde_json::Value;
 
@@ -94,6 +95,15 @@ pub const COMMANDS: &[Command] = &[
         flags: &[FORCE, TTL, OWN_CERTIFICATES, DRY_RUN],
         prints: OutputKind::Format,
         run: remove::replace,
+    },
+    Command {
+        name: "site replace-authority",
+        summary: "Replace the authority of all nodes' certificates, while clients of the former one keep working",
+        arguments: "",
+        examples: &["site replace-authority -dry-run", "site replace-authority"],
+        flags: &[DRY_RUN],
+        prints: OutputKind::Format,
+        run: replace_authority::run,
     },
     Command {
         name: "site renew",
