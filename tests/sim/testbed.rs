@@ -112,9 +112,14 @@ impl SimulatedSites {
             Some(chunks) => chunks.map_ok(Vec::from).try_concat().await.ok()?,
             None => Vec::new(),
         };
-        let index = response.headers.into_iter().find(|(name, _)| name == "x-vault-index");
-        let index = index.and_then(|(_, index)| String::from_utf8(index).ok());
-        Some(Response { status: response.status, body: serde_json::from_slice(&response.body).unwrap_or_default(), index, download })
+        let header = |name: &str| String::from_utf8(response.headers.iter().find(|(other, _)| other == name)?.1.clone()).ok();
+        Some(Response {
+            status: response.status,
+            body: serde_json::from_slice(&response.body).unwrap_or_default(),
+            index: header("x-vault-index"),
+            unconfirmed_sites: header("x-coffer-unconfirmed-sites"),
+            download,
+        })
     }
 }
 

@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use super::Sites;
-use super::api::text;
+use super::api::{PERFORMANCE, text};
 use super::ledger::{Secret, secret_name};
 use super::testbed::{Request, Response};
 use crate::core::Rng;
@@ -114,7 +114,9 @@ impl Sites {
     }
 
     pub async fn revoke_token(&self, rng: &mut Rng) -> Option<()> {
-        let site = self.pick(rng, |site| !self.dr_peers(site).is_empty() && self.is_in_service(site))?;
+        let Some(site) = self.pick(rng, |site| !self.dr_peers(site).is_empty() && self.is_in_service(site)) else {
+            return self.revoke_at_other_site(rng).await;
+        };
         let token = self.ledger().tokens.iter().find(|token| token.lineage == self.lineage(site) && !token.is_revoked)?.id.clone();
         let response = if rng.chance(0.5) {
             self.lookup_self(site, &token).await
@@ -125,6 +127,31 @@ impl Sites {
         ledger.tokens.iter_mut().filter(|other| other.id == token).for_each(|token| token.is_revoked = true);
         // The outcome is unknown, so nothing is promised.
         ledger.tokens.retain(|other| other.id != token || response.is_ok());
+        response.is_ok().then_some(())
+    }
+
+    /// Promise 4: a local token that another site has revoked works only at a site that the response names.
+    async fn revoke_at_other_site(&self, rng: &mut Rng) -> Option<()> {
+        let is_member = |site| self.dr_peers(site).is_empty() && self.role(site).is_member() && self.are_members(site, site);
+        let home = self.pick(rng, is_member)?;
+        let site = self.pick(rng, |site| site != home && is_member(site))?;
+        let created = self.post(home, "auth/token/create", json!({ "policies": ["default"], "ttl": "1h" })).await;
+        let token = created.body["auth"]["client_token"].as_str()?;
+
+        // A primary names only the sites that it has, and a split brain has two lists.
+        let roles = || Vec::from_iter(self.all().map(|site| (self.role(site).mode, self.role(site).generation)));
+        let (before, primary) = (roles(), self.primary()?);
+        let id = self.secondary_id(home).await;
+        let is_known = home == primary || self.status(primary, PERFORMANCE).await["known_secondaries"].as_array()?.contains(&json!(id));
+        let response = self.post(site, "auth/token/revoke", json!({ "token": token })).await;
+        let is_named = response.unconfirmed_sites.as_ref().is_some_and(|sites| sites.split(',').any(|named| named == id))
+            || response.mentions("No primary has reported")
+            || response.mentions("finish-upgrade");
+        let is_one_set = [home, site].iter().all(|site| self.role(*site).generation == self.role(primary).generation)
+            && self.all().all(|other| other == primary || !self.accepts_shared_writes(other));
+        if response.is_ok() && is_known && is_one_set && !is_named && self.lookup_self(home, token).await.is_ok() && roles() == before {
+            self.violate("4: a revocation names each site that still accepts the token", format!("site {site} omits {id}"));
+        }
         response.is_ok().then_some(())
     }
 }

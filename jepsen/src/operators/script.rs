@@ -82,7 +82,7 @@ actions! {
     LogIn: 4,
     UpdateUser: 3,
     DeleteUser: 3,
-    /// Revokes a token, or spends its last use.
+    /// Revokes a token, or spends its last use. Without a DR secondary, another site than the token's revokes it.
     RevokeToken: 3,
     LoseSite: 3,
     ReturnSite: 3,

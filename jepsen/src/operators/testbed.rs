@@ -145,6 +145,8 @@ pub struct Response {
     pub body: Value,
     /// `X-Vault-Index`.
     pub index: Option<String>,
+    /// `X-Coffer-Unconfirmed-Sites`.
+    pub unconfirmed_sites: Option<String>,
     /// A body that is no JSON: a snapshot.
     pub download: Vec<u8>,
 }

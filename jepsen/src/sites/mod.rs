@@ -63,9 +63,13 @@ fn send_to(node: &Node, request: Request) -> Response {
     sent.headers.extend(request.headers);
     (sent.body, sent.upload) = (Some(request.body).filter(|body| !body.is_null()), request.upload);
     match block_in_place(|| node.namespace.run(|| Connection::new(node.address).call(&sent, REQUEST_TIMEOUT))) {
-        Ok(mut reply) => {
-            Response { status: reply.status, index: reply.headers.remove("x-vault-index"), body: reply.body, download: reply.other_body }
-        }
+        Ok(mut reply) => Response {
+            status: reply.status,
+            index: reply.headers.remove("x-vault-index"),
+            unconfirmed_sites: reply.headers.remove("x-coffer-unconfirmed-sites"),
+            body: reply.body,
+            download: reply.other_body,
+        },
         Err(_) => Response::default(),
     }
 }

@@ -26,6 +26,7 @@ use coffer_types::Secret;
 use coffer_types::control_group::NEEDS_APPROVAL;
 use coffer_types::http_proxy::proxy_for;
 use coffer_types::point_in_time::{AT_HEADER, AT_WARNING, RETAINED_UNTIL_HEADER};
+use coffer_types::site_headers::UNCONFIRMED_SITES;
 
 /// Largest response that is read into memory.
 const RESPONSE_BYTES_MAX: u64 = 128 * 1024 * 1024;
@@ -47,6 +48,8 @@ pub(crate) struct Notices {
     pub deferred: OnceLock<Map<String, Value>>,
     /// Until when the history keeps the data of the first deletion.
     pub retained_until: OnceLock<String>,
+    /// The sites that had not confirmed the last removal.
+    pub unconfirmed_sites: Mutex<Option<String>>,
 }
 
 /// Client of one command. Clones share connections.
@@ -353,6 +356,10 @@ impl Client {
         let response = self.pass(call.method, &url[self.connection.address.len()..], self.headers(call), body.as_bytes())?;
         if let Some((_, time)) = response.headers.iter().find(|(name, _)| name == RETAINED_UNTIL_HEADER) {
             self.notices.retained_until.get_or_init(|| String::from_utf8_lossy(time).into_owned());
+        }
+        if call.method != "GET" {
+            let sites = response.headers.iter().find(|(name, _)| name == UNCONFIRMED_SITES);
+            *self.notices.unconfirmed_sites.lock() = sites.map(|(_, sites)| String::from_utf8_lossy(sites).replace(',', ", "));
         }
         Ok(ApiResponse { status: response.status, body: response.body })
     }

@@ -17,6 +17,7 @@ use super::set_folder::SetFolder;
 use super::sites::{SITES_MAX, Site, Sites};
 use super::socket;
 use coffer_types::control_group::REASON_HEADER;
+use coffer_types::site_headers::ALL_SITES;
 use coffer_types::{Secret, Ttl, parse_bool, split_credentials, text, without_credentials};
 
 /// Used if `VAULT_CLIENT_TIMEOUT` is unset or zero.
@@ -39,6 +40,7 @@ pub const HTTP_FLAGS: &[Flag] = &[
     Flag::time("wrap-ttl", "Wrap the response in a single-use token with this lifetime. VAULT_WRAP_TTL."),
     Flag::pairs("header", "Additional request header as name=value. Repeatable. VAULT_HEADERS, as a JSON object."),
     Flag::list("mfa", "Credential for multi-factor authentication. Repeatable. VAULT_MFA."),
+    Flag::switch("all-sites", "Wait until all sites have the write. A revocation by prefix then includes their local leases."),
     Flag::switch("policy-override", "Override soft-mandatory policies."),
     Flag::switch("disable-redirects", "Do not follow a redirect. VAULT_DISABLE_REDIRECTS."),
     Flag::switch("non-interactive", "Never prompt on the terminal."),
@@ -342,6 +344,9 @@ impl Connection {
         headers.extend(mfa.iter().flat_map(|list| list.split(',')).map(|credential| ("X-Vault-MFA".to_owned(), credential.to_owned())));
         if parsed.is("policy-override") {
             headers.push(("X-Vault-Policy-Override".to_owned(), "true".to_owned()));
+        }
+        if parsed.is("all-sites") {
+            headers.push((ALL_SITES.to_owned(), "true".to_owned()));
         }
         let key = either("client-key", "CLIENT_KEY", &file.client_key);
         let client_cert = either("client-cert", "CLIENT_CERT", &file.client_cert).map(|cert| (cert.clone(), key.unwrap_or(cert)));

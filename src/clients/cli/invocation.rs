@@ -173,8 +173,11 @@ impl Invocation {
         let prints_responses = ["read", "write", "list", "patch", "kv get", "kv put", "kv list"].contains(&self.command.name);
         Some(self.show_secret(self.notices.deferred.get()?).map(|_| if prints_responses { 0 } else { 2 }))
     }
-    /// Prints until when the history keeps the data that the command has deleted.
-    pub fn show_retention(&self) {
+    /// Prints where the data that the command has removed remains: at other sites, and in the history.
+    pub fn show_remains(&self) {
+        if let Some(sites) = &*self.notices.unconfirmed_sites.lock() {
+            self.warn(&format!("Not yet confirmed by: {sites}. With -all-sites, the command waits for all sites."));
+        }
         if let Some(time) = self.notices.retained_until.get() {
             self.warn(&format!(
                 "Deleted data remains in the history until {time}, within its size limit: see \"{} undo -help\".",

@@ -59,6 +59,10 @@ pub trait MountDirectory: Send + Sync + 'static {
         let (_, _, _) = (lease, increment, txn);
         Ok(None)
     }
+    /// Reports whether the complete `path` is below a local mount.
+    fn is_local_path(&self, _path: &str) -> bool {
+        false
+    }
     /// See [`Engine::rotated_path`](coffer_sdk::Engine::rotated_path).
     ///
     /// # Errors

@@ -61,6 +61,7 @@ static ENDPOINTS: &[Endpoint] = &[
         SyncHandler(|_, call, txn| LeaseOwnersApi::revoke_entity(call, txn)),
     )
     .fields(Fields::Typed(&[&[FORCE]]))
+    .critical()
     .access(Access::Sudo)
     .failpoint(CommitFailpoint::RevokeWrite)
     .id("leases-revoke-entity"),

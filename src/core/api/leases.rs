@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::access::Lease;
 use crate::access::lease::lookup::{LeaseRecord, find, to_response_data};
-use crate::access::lease::{LeaseManager, TIDY_STARTED};
+use crate::access::lease::{LeaseManager, NOT_UPGRADED, SharedRevocation, TIDY_STARTED};
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint, keys, portable};
 use crate::jobs::{JobKind, JobSpec, JobStore};
@@ -25,6 +25,9 @@ const RENEW: Fields = Fields::Typed(&[&[
 const SYNC: Field =
     Field::new("sync", FieldType::Flag, "Whether the response has status 204 instead of 202. The revocation is complete in both cases.")
         .with_default("true");
+const ALL_SITES: Field =
+    Field::new("all_sites", FieldType::Flag, "Whether the other sites revoke their local leases below the prefix too.")
+        .with_default("false");
 const COUNT: Fields = Fields::Typed(&[&[
     Field::new("type", FieldType::Text, "Type of the leases. Required: irrevocable, the only valid value."),
     Field::new("limit", FieldType::Text, "Maximum number of leases to return, or none for all.").with_default("10000"),
@@ -80,18 +83,23 @@ const fn revoke(pattern: &'static str) -> Endpoint {
         .fields(Fields::Typed(&[&[ID, SYNC]]))
         .catch_up(CatchUp::First)
         .revokes(Revocation::Lease)
-        .writes(WriteScope::Local)
+        .writes(WriteScope::Dynamic)
         .failpoint(CommitFailpoint::RevokeWrite)
 }
 
 const fn revoke_prefix(pattern: &'static str) -> Endpoint {
-    Endpoint::new(pattern, &[Update], "Revokes all leases below a prefix.", AsyncHandler(|api, call, _| Box::pin(api.revoke_prefix(call))))
-        .fields(Fields::Typed(&[&[SYNC]]))
-        .catch_up(CatchUp::First)
-        .revokes(Revocation::Prefix)
-        .access(Access::Sudo)
-        .writes(WriteScope::Local)
-        .failpoint(CommitFailpoint::RevokeWrite)
+    Endpoint::new(
+        pattern,
+        &[Update],
+        "Revokes all leases below a prefix.",
+        AsyncHandler(|api, call, txn| Box::pin(api.revoke_prefix(call, txn))),
+    )
+    .fields(Fields::Typed(&[&[SYNC, ALL_SITES]]))
+    .catch_up(CatchUp::First)
+    .revokes(Revocation::Prefix)
+    .access(Access::Sudo)
+    .writes(WriteScope::Dynamic)
+    .failpoint(CommitFailpoint::RevokeWrite)
 }
 
 const fn revoke_force(pattern: &'static str) -> Endpoint {
@@ -99,15 +107,17 @@ const fn revoke_force(pattern: &'static str) -> Endpoint {
         pattern,
         &[Update],
         "Deletes all leases below a prefix, even if their secrets can't be revoked.",
-        AsyncHandler(|api, call, _| Box::pin(api.revoke_force(call))),
+        AsyncHandler(|api, call, txn| Box::pin(api.revoke_force(call, txn))),
     )
+    .fields(Fields::Typed(&[&[ALL_SITES]]))
     .catch_up(CatchUp::First)
     .revokes(Revocation::Prefix)
     .access(Access::Sudo)
-    .writes(WriteScope::Local)
+    .writes(WriteScope::Dynamic)
     .failpoint(CommitFailpoint::RevokeWrite)
 }
 
+const REVOKED_ELSEWHERE: &str = "A site that has it ends it, and deletes its secret in the background.";
 /// Default limit of listed leases.
 const LISTED_DEFAULT: usize = 10_000;
 
@@ -155,24 +165,37 @@ impl LeasesApi {
     }
 
     async fn revoke(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-        self.leases.revoke_for_client(txn, &self.lease_id(call)?, call.caller).await?;
+        let id = self.lease_id(call)?;
+        if txn.exists(&keys::lease(&id))? || !self.leases.may_be_at_other_site(&id) {
+            self.leases.revoke_for_client(txn, &id, call.caller).await?;
+            return revoked(call);
+        }
+        let warning = self.leases.share_revocation(txn, &SharedRevocation::Lease(id)).await?;
+        Ok(revoked(call)?.warn(format!("This site has no such lease. {}", warning.unwrap_or(REVOKED_ELSEWHERE))))
+    }
+
+    async fn revoke_prefix(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+        self.revoke_below(call, txn, |prefix| JobKind::RevokePrefix { prefix }).await?;
         revoked(call)
     }
 
-    async fn revoke_prefix(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
-        self.run_job(call, |prefix| JobKind::RevokePrefix { prefix }).await?;
-        revoked(call)
-    }
-
-    async fn revoke_force(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
-        self.run_job(call, |prefix| JobKind::RevokeForce { prefix }).await?;
+    async fn revoke_force(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+        self.revoke_below(call, txn, |prefix| JobKind::RevokeForce { prefix }).await?;
         Ok(Reply::empty())
     }
 
-    async fn run_job(&self, call: &Call<'_>, kind: fn(String) -> JobKind) -> Result<(), EngineError> {
+    async fn revoke_below(&self, call: &Call<'_>, txn: &mut Txn, kind: fn(String) -> JobKind) -> Result<(), EngineError> {
         let Some(path) = self.prefix(call)? else { return Ok(()) };
-        let spec = JobSpec::new(kind(path.clone()), call.mount.namespace.id.clone(), path).started_by(call.caller);
-        self.leases.run_job(&self.jobs, &spec).await
+        let includes_all_sites = call.data().flag("all_sites")? == Some(true);
+        if includes_all_sites && self.leases.awaits_upgrade()? {
+            return Err(EngineError::Invalid(format!("Nothing was revoked. {NOT_UPGRADED}")));
+        }
+        let spec = JobSpec::new(kind(path.clone()), call.mount.namespace.id.clone(), path.clone()).started_by(call.caller);
+        self.leases.run_job(&self.jobs, &spec).await?;
+        if includes_all_sites {
+            self.leases.share_revocation(txn, &SharedRevocation::Prefix { path, at_ms: call.now.0 }).await?;
+        }
+        Ok(())
     }
 }
 

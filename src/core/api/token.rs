@@ -8,7 +8,7 @@ use super::token_roles;
 use crate::access::MountDirectory;
 use crate::access::identity::login::regroup;
 use crate::access::identity::{IdentityStore, Login, ResolvedEntity};
-use crate::access::lease::LeaseManager;
+use crate::access::lease::{LeaseManager, SharedRevocation};
 use crate::access::policy::PolicyStore;
 use crate::access::token::TokenRole;
 use crate::access::token::ValidToken;
@@ -28,9 +28,12 @@ use coffer_sdk::{
     Access, Body, Call, CatchUp, CommitFailpoint, EngineError, Entity, Field, FieldType, Fields, Grant, ReadScope, RenewalRequest, Reply,
     Revocation, TokenKind, WriteScope,
 };
-use coffer_types::{KeyPrefix, Scope, Secret, Ttl};
+use coffer_types::{KeyPrefix, NamespaceId, Scope, Secret, Ttl};
 
 type Endpoint = SystemEndpoint<TokenApi>;
+
+const BATCH_NOT_REVOCABLE: &str = "batch tokens cannot be revoked";
+const CHOSEN_ID: &str = "This site has no such token. Sites may have different tokens with one chosen ID, so revoke it at its own site.";
 
 const CREATE: Fields = Fields::Typed(&[&[
     Field::new("policies", FieldType::List, "Policies of the token. Default: those of the parent token."),
@@ -134,16 +137,21 @@ static ENDPOINTS: &[Endpoint] = &[
     .idempotent()
     .fields(RENEW_ACCESSOR)
     .id("token-renew-accessor"),
-    local("revoke", "Revokes a token and its children.", SyncHandler(|api, call, txn| api.revoke(call, txn, TokenSelector::Field)))
-        .catch_up(CatchUp::First)
-        .revokes(Revocation::Token)
-        .fields(OF_TOKEN)
-        .failpoint(CommitFailpoint::RevokeWrite)
-        .id("token-revoke"),
+    local(
+        "revoke",
+        "Revokes a token and its children.",
+        AsyncHandler(|api, call, txn| Box::pin(api.revoke(call, txn, TokenSelector::Field))),
+    )
+    .writes(WriteScope::Dynamic)
+    .catch_up(CatchUp::First)
+    .revokes(Revocation::Token)
+    .fields(OF_TOKEN)
+    .failpoint(CommitFailpoint::RevokeWrite)
+    .id("token-revoke"),
     local(
         "revoke-self",
         "Revokes the caller's token and its children.",
-        SyncHandler(|api, call, txn| api.revoke(call, txn, TokenSelector::Own)),
+        AsyncHandler(|api, call, txn| Box::pin(api.revoke(call, txn, TokenSelector::Own))),
     )
     .catch_up(CatchUp::First)
     .revokes(Revocation::Token)
@@ -152,8 +160,9 @@ static ENDPOINTS: &[Endpoint] = &[
     local(
         "revoke-accessor",
         "Revokes a token and its children by its accessor.",
-        SyncHandler(|api, call, txn| api.revoke(call, txn, TokenSelector::Accessor)),
+        AsyncHandler(|api, call, txn| Box::pin(api.revoke(call, txn, TokenSelector::Accessor))),
     )
+    .writes(WriteScope::Dynamic)
     .catch_up(CatchUp::First)
     .revokes(Revocation::Token)
     .fields(OF_ACCESSOR)
@@ -219,6 +228,7 @@ fn tidy() -> Reply {
 /// `auth/token/`.
 pub struct TokenApi {
     tokens: Arc<TokenStore>,
+    leases: Arc<LeaseManager>,
     policies: Arc<PolicyStore>,
     mounts: Arc<dyn MountDirectory>,
     identities: Arc<IdentityStore>,
@@ -228,11 +238,12 @@ impl TokenApi {
     /// `mounts` has the TTL limits of the mount that issued a token.
     pub fn new(
         tokens: Arc<TokenStore>,
+        leases: Arc<LeaseManager>,
         policies: Arc<PolicyStore>,
         mounts: Arc<dyn MountDirectory>,
         identities: Arc<IdentityStore>,
     ) -> Self {
-        Self { tokens, policies, mounts, identities }
+        Self { tokens, leases, policies, mounts, identities }
     }
 
     fn create(&self, call: &Call<'_>, txn: &mut Txn, role_name: &str) -> Result<Reply, EngineError> {
@@ -520,7 +531,7 @@ impl TokenApi {
     fn revoke_orphan(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
         match self.named_for_revocation(call, txn, TokenSelector::Field)? {
             None => Err(EngineError::invalid("token to revoke not found")),
-            Some(found) if found.entry.is_batch => Err(EngineError::invalid("batch tokens cannot be revoked")),
+            Some(found) if found.entry.is_batch => Err(EngineError::invalid(BATCH_NOT_REVOCABLE)),
             Some(found) => {
                 self.tokens.revoke_orphan(txn, &found.key, call.now)?;
                 Ok(Reply::empty())
@@ -528,16 +539,44 @@ impl TokenApi {
         }
     }
 
-    fn revoke(&self, call: &Call<'_>, txn: &mut Txn, by: TokenSelector) -> Result<Reply, EngineError> {
+    async fn revoke(&self, call: &Call<'_>, txn: &mut Txn, by: TokenSelector) -> Result<Reply, EngineError> {
         match self.named_for_revocation(call, txn, by)? {
-            None if by == TokenSelector::Accessor => Ok(Reply::empty().warn("No token found with this accessor")),
+            None if by == TokenSelector::Accessor => self.revoke_unknown_accessor(call, txn).await,
+            None if by == TokenSelector::Field && self.leases.has_other_sites() => self.revoke_unknown_token(call, txn).await,
             None => Ok(Reply::empty()),
-            Some(found) if found.entry.is_batch => Err(EngineError::invalid("batch tokens cannot be revoked")),
+            Some(found) if found.entry.is_batch => Err(EngineError::invalid(BATCH_NOT_REVOCABLE)),
             Some(found) => {
                 self.tokens.revoke(txn, &found.key, call.now)?;
                 Ok(Reply::empty())
             }
         }
+    }
+
+    async fn revoke_unknown_accessor(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+        const UNKNOWN: &str = "No token found with this accessor";
+        let accessor = call.data().required_text("accessor")?;
+        let may_be_elsewhere = !portable::is_portable(&accessor) && NamespaceId::in_suffix(&accessor) == call.mount.namespace.id;
+        if !may_be_elsewhere || !self.leases.has_other_sites() {
+            return Ok(Reply::empty().warn(UNKNOWN));
+        }
+        let warning = self.leases.share_revocation(txn, &SharedRevocation::Accessor(accessor)).await?;
+        Ok(Reply::empty().warn(format!("{UNKNOWN} at this site. {}", warning.unwrap_or("Each other site revokes it if it has one."))))
+    }
+
+    async fn revoke_unknown_token(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+        let token = Secret::new(call.data().required_text("token")?);
+        if id::is_batch(token.expose()) {
+            return Err(EngineError::invalid(BATCH_NOT_REVOCABLE));
+        }
+        let key = self.tokens.hash_token(txn, &token)?;
+        if txn.exists(&keys::token(&key))? {
+            return Ok(Reply::empty());
+        }
+        if id::check_custom(token.expose()).is_ok() {
+            return Ok(Reply::empty().warn(CHOSEN_ID));
+        }
+        let warning = self.leases.share_revocation(txn, &SharedRevocation::Token(token.expose().clone())).await?;
+        Ok(warning.into_iter().fold(Reply::empty(), Reply::warn))
     }
 }
 

@@ -16,7 +16,7 @@ use crate::node::authority::ClusterCaService;
 use crate::node::seal::{ShareOperationsReset, keyring_rotation};
 use crate::node::usage::UsageMetrics;
 use crate::pipeline::Pipeline;
-use crate::pipeline::remote::{Reporter, cluster_reports, freshness_checks, shared_credentials};
+use crate::pipeline::remote::{Reporter, cluster_reports, freshness_checks, shared_credentials, shared_revocations};
 use crate::set::{AutoFailoverService, OutageReturnService, ReplicationService, TimelineService};
 use crate::snapshots::auto::AutoSnapshotsPart;
 use crate::snapshots::{LoadedSnapshotsPart, SnapshotsPart};
@@ -61,6 +61,7 @@ impl Services {
             Arc::new(cluster_reports(pipeline.reporter.clone(), self.jobs.clone())),
             Arc::new(freshness_checks(pipeline.freshness.clone())),
             Arc::new(shared_credentials(pipeline.sites.clone(), self.tokens.clone(), self.jobs.clone())),
+            Arc::new(shared_revocations(pipeline.sites.clone(), self.leases.clone())),
             Arc::new(history_retention(self.history.clone())),
         ]
     }

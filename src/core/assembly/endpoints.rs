@@ -111,7 +111,7 @@ impl Services {
             }),
         ];
         let (tokens, policies, identities) = (self.tokens.clone(), self.policies.clone(), self.identities.clone());
-        let token = api::TokenApi::new(tokens.clone(), policies.clone(), self.mounts.clone(), identities.clone());
+        let token = api::TokenApi::new(tokens.clone(), self.leases.clone(), policies.clone(), self.mounts.clone(), identities.clone());
         let oidc = self.mounts.oidc.clone();
         let identity = api::identity::areas(OidcApi { oidc, tokens, identities }, &self.mounts, &self.mfa);
         let explanations = api::ExplanationsApi {

@@ -214,6 +214,7 @@ impl Services {
             own_cluster_addr: deps.me.cluster_addr.clone(),
             snapshots: snapshots.clone(),
             mounts: mounts.clone(),
+            leases: leases.clone(),
             upstream: upstream.clone(),
             gate: gate.clone(),
         };

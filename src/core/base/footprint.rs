@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
+use serde::{Deserialize, Serialize};
 use tokio::task::futures::TaskLocalFuture;
 
 use super::durability::Durability;
@@ -53,6 +54,17 @@ impl ReadSet {
     }
 }
 
+/// The secondaries that lack a record, as their primary reports them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MissingSites {
+    /// Those that are away, or seconds behind.
+    #[serde(rename = "sites")]
+    pub late: Vec<String>,
+    /// All that have not confirmed the record. `None` from a primary that doesn't report them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unconfirmed: Option<Vec<String>>,
+}
+
 /// Contents of a [`Footprint`]. Arrays are indexed by [`WalLog`].
 #[derive(Debug, Default)]
 pub struct FootprintState {
@@ -62,6 +74,10 @@ pub struct FootprintState {
     pub is_exempt: bool,
     /// Whether the request stores key material, or revokes something.
     pub is_critical: bool,
+    /// Whether the request removes or revokes something, so that its response names the sites that lack the change.
+    pub is_removal: bool,
+    /// Of a removal at a secondary: the primary's report, which has travelled beside the request.
+    pub missing_sites: Option<MissingSites>,
     /// Whether the request asks for more than the set's level.
     pub is_raised: bool,
     /// Whether a secondary will change an external system once the write is confirmed.

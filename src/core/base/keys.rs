@@ -510,6 +510,14 @@ pub fn rotation_hold() -> RowKey {
 pub fn former_token_key() -> RowKey {
     RowKey::local("sys/token/former-key")
 }
+/// A revocation that each site applies to its local tokens and leases. `id` is a hash of its target.
+pub fn shared_revocation(id: &str) -> RowKey {
+    RowKey::shared(shared_revocations().path + id)
+}
+/// All rows of [`shared_revocation`].
+pub fn shared_revocations() -> KeyPrefix {
+    KeyPrefix::new(Scope::Shared, "sys/token/revocation/")
+}
 /// The service token whose HMAC is `hash`.
 pub fn token(hash: &str) -> RowKey {
     RowKey::of_parts(scope_of(hash), &["sys/token/id/", hash])

@@ -46,7 +46,7 @@ pub use context::{
     WriteError, put_upgraded,
 };
 pub use durability::{Durability, DurabilityGate};
-pub use footprint::{Footprint, FootprintState, LogMark, ReadSet};
+pub use footprint::{Footprint, FootprintState, LogMark, MissingSites, ReadSet};
 pub use hold::{Hold, RESTORE_HOLD_WARNING, ROTATION_HOLD_WARNING};
 pub use host_access::{HostAccess, KmsLibrary};
 pub use namespaces::{NamespaceRow, Namespaces, hash_unlock_key, namespace_label};

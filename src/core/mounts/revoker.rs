@@ -138,6 +138,12 @@ impl MountDirectory for MountTable {
         engine.engine().check_renewal_external(holder, &mut txn.storage(&mounted.mount.id, mounted.mount.scope, kind.local)).await
     }
 
+    fn is_local_path(&self, path: &str) -> bool {
+        let Ok(namespaces) = self.namespaces() else { return false };
+        let namespace = namespaces.of_path(path);
+        self.cached_router().find(&namespace.id, namespace.relative(path)).is_some_and(|(mounted, _)| mounted.is_local())
+    }
+
     fn is_gone(&self, mount_id: &str) -> bool {
         self.router().is_ok_and(|table| table.by_id(mount_id).is_none())
     }

@@ -16,6 +16,7 @@ use super::gate::{InSyncTracker, SyncGate};
 use super::peers::Peers;
 use super::protocol::{MemberClient, PrimaryContact, Upstream};
 use super::site::LocalSite;
+use crate::access::lease::LeaseManager;
 use crate::base::NodeContext;
 use crate::mounts::MountTable;
 use crate::node::seal::{InitRows, Seal};
@@ -52,6 +53,8 @@ pub struct ReplicationDeps {
     pub snapshots: Arc<Snapshots>,
     /// Finds the mounts that a paths filter selects.
     pub mounts: Arc<MountTable>,
+    /// Applies the revocations of other sites.
+    pub leases: Arc<LeaseManager>,
     /// Calls the other nodes of this cluster.
     pub upstream: Arc<dyn Upstream>,
     /// Tracks which writes secondaries have confirmed.
@@ -148,6 +151,7 @@ impl ReplicationDeps {
             divergence: self.divergence.clone(),
             snapshots: self.snapshots.clone(),
             mounts: self.mounts.clone(),
+            leases: self.leases.clone(),
             upstream: self.upstream.clone(),
             peers: controller.peers.clone(),
             in_sync: controller.in_sync.clone(),

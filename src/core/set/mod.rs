@@ -69,6 +69,7 @@ pub(crate) use protocol::{DrillRequest, HealthScope};
 pub use record::{SuccessorCluster, promotions};
 pub use service::ReplicationService;
 
+use crate::access::lease::LeaseManager;
 use crate::base::{NodeContext, keys};
 use crate::mounts::MountTable;
 use crate::snapshots::Snapshots;
@@ -103,6 +104,7 @@ pub struct Replication {
     pub(crate) supervisor: Arc<Supervisor>,
     snapshots: Arc<Snapshots>,
     mounts: Arc<MountTable>,
+    leases: Arc<LeaseManager>,
     upstream: Arc<dyn Upstream>,
     /// Wakes the task that publishes the directory.
     directory_changed: Notify,

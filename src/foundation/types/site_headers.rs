@@ -10,6 +10,10 @@ pub const WANTS_INDEX: &str = "x-coffer-wants-index";
 pub const INDEX: &str = "x-vault-index";
 /// Marks a 403 for a portable token that is invalid at all sites. Only a site that has missed its revocation would accept it.
 pub const FINAL: &str = "x-coffer-final";
+/// In the response to a removal: the ids of the sites that have not confirmed it, with commas between them.
+pub const UNCONFIRMED_SITES: &str = "x-coffer-unconfirmed-sites";
+/// Holds the response to a shared write until all sites have confirmed it. Its only value is `true`.
+pub const ALL_SITES: &str = "x-coffer-all-sites";
 
 /// In the error of a site that refuses portable tokens. The agent logs in again when it finds this text.
 pub const STALENESS_SETTING: &str = "portable_max_staleness";

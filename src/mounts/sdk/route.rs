@@ -203,6 +203,11 @@ impl Route {
         (self.is_removal || operation == Operation::Delete) && matches!(self.writes, WriteScope::Shared | WriteScope::Dynamic)
     }
 
+    /// Reports whether `operation` removes or revokes something that other sites accept until they have the change.
+    pub fn takes_away(&self, operation: Operation) -> bool {
+        self.removes(operation) || self.revocation.is_some() || self.is_critical
+    }
+
     /// Reports whether the route supports `operation`.
     pub fn supports(&self, operation: Operation) -> bool {
         self.operations.contains(&operation) || operation == Operation::Create && self.operations.contains(&Operation::Update)

@@ -331,6 +331,11 @@ impl ReplicationHandle {
         self.acknowledgement(secondary_id).is_some_and(|acknowledgement| acknowledgement.is_streaming)
     }
 
+    /// Of a primary: whether the secondary is away, or its copy is seconds behind.
+    pub fn is_late(&self, secondary_id: &str) -> bool {
+        self.shared.status.is_late(secondary_id, self.shared.parts.clock.now())
+    }
+
     /// Of a primary: notifies of each new acknowledgement.
     pub fn watch_acknowledgements(&self) -> watch::Receiver<()> {
         self.shared.acknowledgements.subscribe()

@@ -299,6 +299,15 @@ impl Status {
         Some(Acknowledgement { is_streaming: peer.is_linked(now) && peer.word == word_of(Phase::Streaming), ..peer.acknowledgement? })
     }
 
+    /// Of a primary: whether a secondary doesn't stream, or lags by more than a heartbeat and a round trip explain.
+    pub(super) fn is_late(&self, id: &str, now: Timestamp) -> bool {
+        let is_current = |peer: &PeerStatus| {
+            let limit_ms = QUIET_MS + peer.heartbeat_ms.min(QUIET_MS);
+            peer.is_linked(now) && peer.word == word_of(Phase::Streaming) && peer.lag_ms(now).is_none_or(|lag_ms| lag_ms <= limit_ms)
+        };
+        !self.inner().secondaries.get(id).is_some_and(is_current)
+    }
+
     /// Of a primary: number of secondaries with a working link.
     pub(super) fn linked(&self, now: Timestamp) -> usize {
         self.inner().secondaries.values().filter(|peer| peer.is_linked(now)).count()

@@ -37,6 +37,7 @@ mod portable {
 mod recover;
 mod registration;
 mod released;
+mod removals;
 mod replication;
 mod safety_snapshot;
 mod secrecy;

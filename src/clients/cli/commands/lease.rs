@@ -33,7 +33,11 @@ pub const COMMANDS: &[Command] = &[
         name: "lease revoke",
         summary: "Revoke a lease, or all leases below a prefix",
         arguments: "ID",
-        examples: &["lease revoke database/creds/readonly/2f6a614c...", "lease revoke -prefix database/creds"],
+        examples: &[
+            "lease revoke database/creds/readonly/2f6a614c...",
+            "lease revoke -prefix database/creds",
+            "lease revoke -prefix -all-sites auth/userpass/login/ann",
+        ],
         flags: &[
             Flag::switch("prefix", "Revoke all leases below the given prefix."),
             Flag::switch("force", "Delete the leases even if revoking fails. Requires -prefix.").or("f"),
@@ -70,6 +74,14 @@ fn renew(run: &mut Invocation) -> Outcome {
     run.show_secret(&response.unwrap_or_default())
 }
 
+/// Completes the `fields` of a revocation by prefix.
+pub(super) fn prefix_fields(run: &Invocation, mut fields: serde_json::Value) -> serde_json::Value {
+    if run.is("all-sites") {
+        fields["all_sites"] = true.into();
+    }
+    fields
+}
+
 fn revoke(run: &mut Invocation) -> Outcome {
     run.expect_args(1, 1)?;
     let id = run.arg(0).trim().to_owned();
@@ -80,10 +92,10 @@ fn revoke(run: &mut Invocation) -> Outcome {
     let prefix = clean_path(&id);
     let (call, operation, done) = if run.is("force") {
         run.print_message("Warning! Credentials whose revocation fails stay valid in the external system, and their leases are deleted!");
-        let call = ApiCall::put(format!("sys/leases/revoke-force/{prefix}"), json!({}));
+        let call = ApiCall::put(format!("sys/leases/revoke-force/{prefix}"), prefix_fields(run, json!({})));
         (call, format!("Error force revoking leases with prefix {id}"), format!("Success! Force revoked any leases with prefix: {id}"))
     } else if run.is("prefix") {
-        let call = ApiCall::put(format!("sys/leases/revoke-prefix/{prefix}"), json!({ "sync": sync }));
+        let call = ApiCall::put(format!("sys/leases/revoke-prefix/{prefix}"), prefix_fields(run, json!({ "sync": sync })));
         (call, format!("Error revoking leases with prefix {id}"), format!("Success! Revoked any leases with prefix: {id}"))
     } else {
         let call = ApiCall::put("sys/leases/revoke", json!({ "lease_id": id, "sync": sync }));

@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
+use super::lease::prefix_fields;
 use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
@@ -186,7 +187,7 @@ fn revoke(run: &mut Invocation) -> Outcome {
         "" if by_accessor => ApiCall::post("auth/token/revoke-accessor", json!({ "accessor": token })),
         "" => ApiCall::put("auth/token/revoke", json!({ "token": token })),
         "orphan" => ApiCall::put("auth/token/revoke-orphan", json!({ "token": token })),
-        "path" => ApiCall::put(format!("sys/leases/revoke-prefix/{}", crate::route::clean_path(&token)), json!({})),
+        "path" => ApiCall::put(format!("sys/leases/revoke-prefix/{}", crate::route::clean_path(&token)), prefix_fields(run, json!({}))),
         other => return Err(Failure::local(format!("Invalid mode: {other}"))),
     };
     run.run_action(&call, "Error revoking token")?;

@@ -17,6 +17,7 @@ mod queue_reader;
 mod register;
 mod renew;
 pub(crate) mod revoke;
+mod shared;
 mod successor;
 mod sweep;
 mod take_over;
@@ -36,6 +37,7 @@ pub(crate) use bulk::OnFailure;
 pub use expiration::ExpirationWorker;
 pub use external_tasks::{TaskOptions, TaskOwner};
 pub use register::{NewLease, RegisteredLease};
+pub(crate) use shared::{NOT_UPGRADED, SharedRevocation};
 
 use super::MountDirectory;
 use super::token::TokenStore;

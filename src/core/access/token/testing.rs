@@ -114,7 +114,7 @@ impl TokenFixture {
         job_runner.start().await.unwrap();
         let wrapping = Arc::new(ResponseWrapper::new(ctx.clone(), tokens.clone(), "http://127.0.0.1:1".to_owned()));
         let areas: Vec<(&'static str, Arc<dyn SystemBackend>)> = vec![
-            ("auth/token/", Arc::new(TokenApi::new(tokens.clone(), policies.clone(), mounts.clone(), identities.clone()))),
+            ("auth/token/", Arc::new(TokenApi::new(tokens.clone(), leases.clone(), policies.clone(), mounts.clone(), identities.clone()))),
             ("sys/", Arc::new(PoliciesApi)),
             ("sys/", Arc::new(CapabilitiesApi::new(tokens.clone(), policies.clone(), identities.clone()))),
             ("sys/", Arc::new(LeasesApi::new(leases.clone(), jobs.clone()))),

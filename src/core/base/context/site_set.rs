@@ -33,6 +33,9 @@ pub trait SiteSet: Send + Sync + 'static {
     /// Returns the reason why this site accepts no portable token: it may have missed revocations for too long.
     fn staleness(&self) -> Option<String>;
 
+    /// Reports whether this cluster shares data with another one that serves clients.
+    fn has_other_sites(&self) -> bool;
+
     /// Reports whether this cluster was a secondary, and still has portable rows that belong to its former set.
     fn has_left(&self) -> bool;
 

@@ -44,7 +44,9 @@ impl Preparer {
         footprint.raise(self.gate.policy().config.durability_of(mounted.mount.id.as_str()));
         let grants_access = mounted.class == MountClass::Auth || matches!(mounted.opened, MountBackend::Identity);
         let revokes_access = grants_access && request.operation == Operation::Delete;
-        footprint.state().is_critical |= revokes_access || routed.route().is_some_and(|route| route.is_critical);
+        let state = &mut *footprint.state();
+        state.is_critical |= revokes_access || routed.route().is_some_and(|route| route.is_critical);
+        state.is_removal |= mounted.mount.scope == Scope::Shared && routed.route().is_some_and(|route| route.takes_away(request.operation));
     }
 
     /// Runs `authenticate`, and adds the tokens that it reads to the current footprint as the caller's.

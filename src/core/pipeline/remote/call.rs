@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use crate::access::identity::Login;
 use crate::access::mfa::UsedPasscode;
-use crate::base::Durability;
+use crate::base::{Durability, MissingSites};
 use crate::set::{Call, CallError, Delivery, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_rules::{Delegation, Primacy};
 use coffer_sdk::EngineError;
@@ -100,8 +100,8 @@ primary_calls! {
     LeaseOperation(LeaseOperation) -> LeaseResult, AtMostOnce, "sys/internal/plugins/lease";
     /// Commits the shared part of a transaction.
     Commit(SharedWrites) -> CommitResult, AtMostOnce, "sys/internal/portable/commit";
-    /// Lists the secondaries that don't receive the primary's records.
-    AbsentSites(GetAbsentSites) -> AbsentSites, Idempotent, "sys/internal/portable/absent-sites";
+    /// Lists the secondaries that lack a record.
+    MissingSites(GetMissingSites) -> MissingSites, Idempotent, "sys/internal/portable/absent-sites";
     /// Confirms that the position of the response covers all acknowledged writes.
     ReadIndex(GetReadIndex) -> ReadIndex, Idempotent, "sys/internal/replication/read-index";
     /// Returns a confirmation to the primary.
@@ -109,7 +109,11 @@ primary_calls! {
 }
 
 #[derive(Serialize, Deserialize)]
-pub struct GetAbsentSites {}
+pub struct GetMissingSites {
+    /// `None` for a record that is not written yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wal: Option<u64>,
+}
 
 #[derive(Serialize, Deserialize)]
 pub struct GetReadIndex {}
@@ -176,12 +180,6 @@ pub struct CommitResult {
     pub committed: bool,
 }
 
-/// The secondaries that don't receive the primary's records.
-#[derive(Serialize, Deserialize)]
-pub struct AbsentSites {
-    pub sites: Vec<String>,
-}
-
 #[derive(Serialize, Deserialize)]
 pub struct ReadIndex {
     pub generation: u64,
@@ -230,7 +228,8 @@ mod tests {
             r#"{"read":[["a",null],["b","ff"]],"written":[["a","AA=="],["b",null]],"durability":"sync","needs_confirmation":true}"#,
             &[r#"{"committed":false}"#],
         );
-        check::<GetAbsentSites>("sys/internal/portable/absent-sites", "{}", &[r#"{"sites":["eu"]}"#]);
+        check::<GetMissingSites>("sys/internal/portable/absent-sites", "{}", &[r#"{"sites":["eu"]}"#]);
+        check::<GetMissingSites>("sys/internal/portable/absent-sites", r#"{"wal":7}"#, &[r#"{"sites":[],"unconfirmed":["eu"]}"#]);
         check::<GetReadIndex>(
             "sys/internal/replication/read-index",
             "{}",

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use futures::future::{Either, select, try_join};
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
-use super::call::{CommitResult, PrimaryCall, Replied, SharedWrites};
-use crate::base::{NodeContext, NodeState, RequestError, WaitCause, WaitTimer, prove_sync};
+use super::call::{CommitResult, GetMissingSites, PrimaryCall, Replied, SharedWrites};
+use super::sites::CURRENT_AGE_MAX;
+use crate::base::{Footprint, MissingSites, NodeContext, NodeState, RequestError, WaitCause, WaitTimer, prove_sync};
 use crate::node::lifecycle::Lifecycle;
 use crate::set::{
     Call as _, CallError, Delivery, ForwardError, Offer, PrimaryCircuitBreaker, PrimaryWriteRequest, PrimaryWriteResponse, SyncGate,
@@ -136,8 +137,27 @@ impl PrimaryForwarder {
         self.gate.confirm_delegated(&delegation).await.ok().map(Vec::from_iter)
     }
 
-    /// Waits during a failover of the primary, unless the primary has been unreachable for longer or rejects this cluster.
+    /// Returns the secondaries that lack the record `wal`; `None` if the primary doesn't respond.
+    pub async fn missing_sites(&self, wal: Option<WalIndex>) -> Option<MissingSites> {
+        let call = GetMissingSites { wal: wal.map(|wal| wal.0) };
+        let response = timeout(CURRENT_AGE_MAX, self.deliver(call.encode(), GetMissingSites::DELIVERY)).await.ok()?.ok()?;
+        Some(GetMissingSites::decode_reply(response).ok()?.reply)
+    }
+
+    /// During a removal, also queries the sites that are late. That takes no further round trip.
     async fn send(&self, message: PrimaryWriteRequest, delivery: Delivery) -> Result<PrimaryWriteResponse, CallError> {
+        let Some(footprint) = Footprint::current().filter(|footprint| footprint.state().is_removal) else {
+            return self.deliver(message, delivery).await;
+        };
+        let query = async { Ok(self.missing_sites(None).await) };
+        // Boxed to keep the future of all other requests small.
+        let (response, missing_sites) = Box::pin(try_join(self.deliver(message, delivery), query)).await?;
+        footprint.state().missing_sites = missing_sites;
+        Ok(response)
+    }
+
+    /// Waits during a failover of the primary, unless the primary has been unreachable for longer or rejects this cluster.
+    async fn deliver(&self, message: PrimaryWriteRequest, delivery: Delivery) -> Result<PrimaryWriteResponse, CallError> {
         let not_sent = |reason: &str| Err(CallError::NotSent(format!("cannot write to readonly storage: {reason}")));
         if let Some(reason) = self.circuit_breaker.open_reason() {
             return not_sent(&format!("the primary has been unreachable for a while: {reason}"));
@@ -207,7 +227,7 @@ impl PrimaryForwarder {
                 }
             }
         };
-        let _ = tokio::time::timeout(self.wal_wait, reached).await;
+        let _ = timeout(self.wal_wait, reached).await;
         self.context.store.positions().performance.wal >= index
     }
 }

@@ -12,6 +12,7 @@ use crate::node::lifecycle::Lifecycle;
 use crate::set::{Replication, SyncGate};
 use coffer_barrier::{PORTABLE_ROWS, SharedPart};
 use coffer_sdk::EngineError;
+use coffer_state_machine::WalLog;
 use coffer_storage::ReadView;
 use coffer_types::{KeyPrefix, NamespaceId, Scope};
 
@@ -72,6 +73,12 @@ impl SiteSet for Sites {
 
     fn staleness(&self) -> Option<String> {
         self.gate.portable_staleness()
+    }
+
+    fn has_other_sites(&self) -> bool {
+        let role = self.context.store.role();
+        role.set().is_some()
+            && (!role.may_write(Scope::Shared) || self.context.has_rows(&keys::secondaries(WalLog::Performance)).unwrap_or(true))
     }
 
     fn has_left(&self) -> bool {

@@ -15,7 +15,7 @@ use crate::pipeline::prepare::{
     ApprovalSource, AuditTrail, Authorization, AuthorizedRequest, Leadership, Preparer, RequestContext, RequestOrigin, ResumedRequest,
     RoutedRequest,
 };
-use crate::pipeline::remote::CatchUpTime;
+use crate::pipeline::remote::{CatchUpTime, SiteCheck, waits_for_all_sites};
 use crate::pipeline::stages::{
     Attempt, AttemptOptions, CONTROL_GROUP_REQUESTS, Failure, Next, Retries, check_endpoint, consumes_token_use,
 };
@@ -39,6 +39,7 @@ impl Pipeline {
         self.freshness.check(ctx.request).await?;
 
         let footprint = self.preparer.footprint(ctx.request)?;
+        let waits_for_all = waits_for_all_sites(ctx.request)?;
         let mut trail = AuditTrail::open(&self.auditor, ctx)?;
         let mut outcome = Footprint::scope(footprint.clone(), self.run_when_current(ctx, &mut trail)).await;
         if let Some(footprint) = &footprint {
@@ -48,7 +49,13 @@ impl Pipeline {
                     response.delegation = self.gate.delegate_confirmation(footprint, id, offer).map(Box::new);
                 }
             }
+            let site_check = SiteCheck::of(footprint, trail.route(), waits_for_all).filter(|_| matches!(ctx.origin, RequestOrigin::Client));
             self.confirm(footprint, &mut outcome).await;
+            if let (Some(check), Ok(response)) = (site_check, &mut outcome)
+                && let Err(error) = Box::pin(self.sites.name_missing_sites(check, response)).await
+            {
+                outcome = Err(error.into());
+            }
         }
         let mut response = match outcome {
             Ok(response) => response,

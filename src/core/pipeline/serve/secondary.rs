@@ -13,7 +13,7 @@ use crate::pipeline::remote::{PrimaryCall as _, ReceivedCall, run_lease_operatio
 use crate::pipeline::stages::Stages;
 use crate::set::{Offer, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_sdk::{Caller, ClientConnection, EngineError, FieldData, Request};
-use coffer_types::{ApiPath, RequestId, Scope};
+use coffer_types::{ApiPath, RequestId, Scope, WalIndex};
 
 fn approximate_size(value: &Value) -> usize {
     match value {
@@ -51,7 +51,7 @@ impl Pipeline {
             return Err(RequestError::NoActive);
         }
         let footprint = match call {
-            ReceivedCall::LeaseOperation(_) | ReceivedCall::AbsentSites(_) | ReceivedCall::ReadIndex(_) | ReceivedCall::Confirm(_) => None,
+            ReceivedCall::LeaseOperation(_) | ReceivedCall::MissingSites(_) | ReceivedCall::ReadIndex(_) | ReceivedCall::Confirm(_) => None,
             _ => self.gate.footprint(Durability::Async).map_err(|_| RequestError::NoActive)?,
         };
         // A secondary waits for the record of its commit, and that copy is all that `async` asks for.
@@ -91,7 +91,7 @@ impl Pipeline {
             ReceivedCall::Commit(mut call) => {
                 self.sites.commit_for_secondary(secondary_id, &mut call).await.map(|result| call.encode_reply(result))?
             }
-            ReceivedCall::AbsentSites(call) => call.encode_reply(self.sites.absent_sites()),
+            ReceivedCall::MissingSites(call) => call.encode_reply(self.sites.secondaries_without(call.wal.map(WalIndex))),
             ReceivedCall::ReadIndex(call) => call.encode_reply(self.freshness.read_index_for_secondary(offer).await?),
             ReceivedCall::Confirm(call) => {
                 warnings.extend(self.gate.confirm_delegated(&call).await?);

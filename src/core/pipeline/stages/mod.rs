@@ -37,8 +37,6 @@ mod wrap;
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
-use futures::future::try_join;
-
 pub use control_group::CONTROL_GROUP_REQUESTS;
 pub use events::EventPublisher;
 pub use handle::Handlers;
@@ -121,7 +119,6 @@ impl Stages {
 
         match self.next_step(request, &reply, &txn)? {
             Step::Commit => self.commit_and_respond(request, reply, txn, row_lock).await,
-            Step::CommitRevocation => Box::pin(self.commit_revocation(request, reply, txn, row_lock)).await,
             Step::CommitUndoJob => Box::pin(self.commit_undo_job(request, reply, txn, row_lock)).await,
             Step::Forward => Box::pin(self.forward_to_primary(request, &reply, &mut txn, row_lock)).await,
             Step::Respond => Ok(Attempt::Done(self.build_response(request, reply, None, &mut txn)?)),
@@ -179,21 +176,5 @@ impl Stages {
         }
         let response = self.build_response(request, reply, None, txn)?;
         Ok(txn.is_read_only().then_some(response))
-    }
-
-    /// Commits the revocation of a portable token. Its response names the sites that don't receive it.
-    async fn commit_revocation(
-        &self,
-        request: &AuthorizedRequest<'_>,
-        reply: Reply,
-        txn: Txn,
-        row_lock: &mut RowLockGuard,
-    ) -> Result<Attempt<Response>, RequestError> {
-        let absent_sites = async { Ok(self.freshness.sites.warn_of_absent_sites().await) };
-        let (mut attempt, warning) = try_join(self.commit_and_respond(request, reply, txn, row_lock), absent_sites).await?;
-        if let Attempt::Done(response) = &mut attempt {
-            response.warnings.extend(warning);
-        }
-        Ok(attempt)
     }
 }

@@ -5,7 +5,7 @@ use super::undo_job::starts_undo_job;
 use crate::base::{Placement, RequestError, portable};
 use crate::pipeline::prepare::{AuthorizedRequest, RequestOrigin};
 use coffer_barrier::Txn;
-use coffer_sdk::{EngineError, Reply, Revocation, WriteScope};
+use coffer_sdk::{EngineError, Reply, WriteScope};
 use coffer_state_machine::{ReplicationRole, SyncState};
 use coffer_types::Scope;
 
@@ -16,8 +16,6 @@ const NEEDS_PRIMARY: &str = "this login needs a primary, and has spent nothing: 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     Commit,
-    /// Commit the revocation of a portable token, and name the sites that don't receive it.
-    CommitRevocation,
     /// Commit the job of an undo, with the approval of its request.
     CommitUndoJob,
     /// Drop the transaction, and let the primary run the request.
@@ -41,7 +39,6 @@ struct Facts {
     login: Option<Placement>,
     /// Whether the client may repeat that login.
     is_repeatable: bool,
-    revokes_portable_token: bool,
     starts_undo_job: bool,
     has_replaced_state: bool,
 }
@@ -60,7 +57,6 @@ fn decide(facts: &Facts) -> Result<Step, RequestError> {
         Facts { is_secondary: true, writes_primary_rows: true, login, .. } if *login != Some(Placement::Portable) => Ok(Step::Forward),
         Facts { has_replaced_state: true, .. } => Ok(Step::Respond),
         Facts { starts_undo_job: true, .. } => Ok(Step::CommitUndoJob),
-        Facts { revokes_portable_token: true, .. } => Ok(Step::CommitRevocation),
         _ => Ok(Step::Commit),
     }
 }
@@ -79,7 +75,6 @@ impl Stages {
             writes_primary_rows: portable::writes_primary_rows(txn),
             login,
             is_repeatable: login.is_some() && self.logins.repeatable_login(request)?.is_some(),
-            revokes_portable_token: request.target.route.revocation == Some(Revocation::Token) && portable::writes_portable_rows(txn),
             starts_undo_job: starts_undo_job(request),
             has_replaced_state: self.has_replaced_state(request, txn),
         })
@@ -114,7 +109,6 @@ mod tests {
                 "fallback-login" => facts.login = Some(Placement::Fallback),
                 "portable-login" => facts.login = Some(Placement::Portable),
                 "repeatable" => facts.is_repeatable = true,
-                "revocation" => facts.revokes_portable_token = true,
                 "undo-job" => facts.starts_undo_job = true,
                 "replaced" => facts.has_replaced_state = true,
                 _ => panic!("unknown fact {word}"),
@@ -139,7 +133,6 @@ mod tests {
             ("secondary fallback-login repeatable", Ok(Step::Commit)),
             ("secondary fallback-login primary-rows repeatable", Err(NEEDS_PRIMARY)),
             ("fallback-login primary-rows repeatable", Err(NEEDS_PRIMARY)),
-            ("secondary revocation", Ok(Step::CommitRevocation)),
             ("secondary undo-job local-rows", Ok(Step::CommitUndoJob)),
             ("undo-job local-rows limited", Err(LIMITED_TOKEN)),
             ("forwarded undo-job local-rows", Err("permission denied")),

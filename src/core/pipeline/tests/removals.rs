@@ -47,9 +47,9 @@ async fn no_removal_succeeds_at_a_site_without_a_primary() {
         for mounted in test.core.mounts().router().unwrap().all().filter(|mounted| mounted.mount.scope == Scope::Shared) {
             for route in test.core.endpoints.routes(&mounted.opened) {
                 let path = format!("{}{}", mounted.mount.path, example_path(route.pattern));
-                let data = Map::from_iter(
-                    route.fields.declared().filter(|field| field.name == "secret_id").map(|field| (field.name.to_owned(), json!("x"))),
-                );
+                let fields = [("secret_id", json!("x")), ("all_sites", json!(true))].into_iter();
+                let declared = fields.filter(|(name, _)| route.fields.declared().any(|field| field.name == *name));
+                let data = Map::from_iter(declared.map(|(name, value)| (name.to_owned(), value)));
                 requests.extend(removing_operations(route).map(|operation| (operation, path.clone(), Value::Object(data.clone()))));
             }
         }

@@ -151,7 +151,7 @@ async fn only_an_idempotent_call_is_repeated_after_a_lost_response() {
     let data = Some(coffer_types::object(json!({ "sites": ["eu"], "entity_id": "e" })));
     *test.upstream.primary.lock() = Some(PrimaryWriteResponse { status: 200, data, ..PrimaryWriteResponse::default() });
     test.upstream.loses_response.store(true, Ordering::Relaxed);
-    assert!(test.core.pipeline.sites.warn_of_absent_sites().await.unwrap().contains("eu"));
+    assert_eq!(test.core.pipeline.stages.primary.missing_sites(None).await.unwrap().late, ["eu"]);
 
     test.upstream.loses_response.store(true, Ordering::Relaxed);
     let admitted = test.core.pipeline.stages.primary.call(&crate::access::identity::Login::default()).await;

@@ -15,7 +15,7 @@ pub(super) const TOKEN_REVOCATIONS: &str = "auth/token/revoke/";
 const PATHS_FILTERS: &str = "sys/replication/performance/primary/paths-filter/";
 
 /// The core's own rows that clients write through the API, with their paths. The scope of a prefix is ignored.
-fn own() -> [(KeyPrefix, &'static str); 16] {
+fn own() -> [(KeyPrefix, &'static str); 17] {
     [
         (keys::policies(&NamespaceId::ROOT), "sys/policies/acl/"),
         (keys::password_policies(&NamespaceId::ROOT), "sys/policies/password/"),
@@ -28,6 +28,7 @@ fn own() -> [(KeyPrefix, &'static str); 16] {
         (keys::namespaces(), NAMESPACES),
         (keys::tokens(Scope::Local), TOKEN_REVOCATIONS),
         (keys::leases(Scope::Local, ""), "sys/leases/"),
+        (keys::shared_revocations(), "sys/leases/revoke/"),
         (keys::token_roles(&NamespaceId::ROOT), "auth/token/roles/"),
         (keys::managed_keys(&NamespaceId::ROOT), "sys/managed-keys/"),
         (keys::plugins(), "sys/plugins/catalog/"),
@@ -101,6 +102,7 @@ pub(super) fn name_writes(ops: Vec<Op>, at: Timestamp, mounts: &Router, keyring:
     let plaintext = |op: &Op| op.value().and_then(|value| decrypt_value(keyring, op.key(), value).ok());
     let ops = ops.into_iter().filter(|op| match op.key().scope {
         Scope::Shared if is_test_write(op.key(), mounts) => false,
+        Scope::Shared if keys::shared_revocations().contains(op.key()) => op.value().is_some(),
         Scope::Shared if portable::id_of_row(&op.key().path).is_none() => true,
         Scope::Shared => plaintext(op).is_some_and(|value| is_worth_keeping(op.key(), Some(&value)) && !is_expired_token(&value, at)),
         _ => is_worth_keeping(op.key(), plaintext(op).as_ref()),

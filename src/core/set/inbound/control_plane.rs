@@ -107,10 +107,14 @@ impl ControlPlane for Replication {
         let keyring = keys::keyring();
         // A DR secondary revokes no leases.
         let is_mount = |key: &RowKey| !self.site.is_dr() && keys::split_mount(&key.path).is_some();
-        let mut writes = last_writes(command, |op| *op.key() == keyring || is_mount(op.key()));
+        let revocations = keys::shared_revocations();
+        let is_revocation = |key: &RowKey| !self.site.is_dr() && revocations.contains(key);
+        let mut writes = last_writes(command, |op| *op.key() == keyring || is_mount(op.key()) || is_revocation(op.key()));
         if let Some(row) = writes.remove(&keyring).flatten() {
             Box::pin(self.prepare_keyring(&row)).await.map_err(|reason| format!("failed to take the primary's root key: {reason}"))?;
         }
+        let (revocations, writes) = writes.into_iter().partition(|(key, _)| is_revocation(key));
+        Box::pin(self.apply_revocations(revocations)).await.map_err(|error| format!("failed to apply a revocation: {error}"))?;
         if let Err(error) = self.retire_removed_mounts(command, writes).await {
             tracing::warn!(%error, "failed to retire a mount that the primary removes, its leases may become irrevocable");
         }

@@ -38,7 +38,7 @@ impl Replication {
         serde_json::from_slice::<MountEntry>(self.decrypt(key, value)?.expose()).ok().map(|entry| entry.uuid)
     }
 
-    fn decrypt(&self, key: &RowKey, value: &Ciphertext) -> Option<Secret<Vec<u8>>> {
+    pub(super) fn decrypt(&self, key: &RowKey, value: &Ciphertext) -> Option<Secret<Vec<u8>>> {
         decrypt_value(&self.ctx.keys().ok()?.keyring, key, value).ok()
     }
 }

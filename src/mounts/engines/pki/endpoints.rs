@@ -228,6 +228,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Pki>] = &[
     .writes(WriteScope::Local),
     Endpoint::new("revoke", &[Update], "Revokes a certificate by its serial number or the certificate itself.", SyncHandler(|_, call, storage| revoke::revoke(call, storage)))
         .fields(fields::REVOKE)
+        .critical()
         .writes(WriteScope::Dynamic),
     Endpoint::new(
         "revoke-with-key",
@@ -236,6 +237,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Pki>] = &[
         SyncHandler(|_, call, storage| revoke::revoke_with_key(call, storage)),
     )
     .fields(fields::REVOKE_WITH_KEY)
+    .critical()
     .writes(WriteScope::Local),
     Endpoint::new(
         "root/generate/:exported",

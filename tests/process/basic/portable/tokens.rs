@@ -334,7 +334,7 @@ fn the_command_line_names_the_sites_that_miss_a_revocation() {
         wait_until(&format!("a revocation names {site}"), TIMEOUT, || {
             let token = log_in(second.active());
             let (_, output) = second.active().coffer(&["token", "revoke", "-self"], &[("VAULT_TOKEN", &token)]);
-            output.contains("These sites are not connected") && output.contains(site)
+            output.contains("These sites are late or not connected") && output.contains(site)
         });
     };
     third.nodes[0].kill();
