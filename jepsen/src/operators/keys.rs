@@ -89,7 +89,10 @@ impl Sites {
                     && mount.paths.iter().all(|path| path.matches('/').count() == 1)
             })
             .collect();
+        // A restore revives no revoked token.
+        let tokens = ledger.tokens.clone();
         ledger.discard(|number, secret| snapshot.secrets.contains(&number) || is_spared[secret.mount]);
+        ledger.tokens = tokens;
         response.is_ok().then_some(())
     }
 

@@ -279,12 +279,12 @@ impl Client {
         Ok(response.into_body().into_reader())
     }
 
-    /// Sends the data of `open` as the body of a POST.
+    /// Sends the data of `open` as the body of `call`.
     ///
     /// # Errors
     /// See [`Client::send`].
-    pub fn upload(&self, path: &str, open: &dyn Fn() -> std::io::Result<Box<dyn Read>>) -> Result<ApiResponse, CallError> {
-        let call = ApiCall { body: None, ..ApiCall::post(path, Value::Null) };
+    pub fn upload(&self, call: ApiCall, open: &dyn Fn() -> std::io::Result<Box<dyn Read>>) -> Result<ApiResponse, CallError> {
+        let call = ApiCall { body: None, ..call };
         if let Some(explain) = self.explain {
             return Err(CallError::Printed(self.printed_call(explain, &call)));
         }

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::access::lease::lookup::count_due;
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
-use crate::base::{Hold, NodeContext, SystemApi, SystemEndpoint, keys};
+use crate::base::{Hold, NodeContext, SystemApi, SystemEndpoint, keys, stored_time};
 use crate::migrate::update_held_cluster;
 use crate::mounts::MountTable;
 use coffer_barrier::Txn;
@@ -94,17 +94,17 @@ impl HoldApi {
 }
 
 fn read(api: &HoldApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-    let moved_ms = txn.get_json::<Hold>(&keys::hold())?.map(|hold| hold.since_ms);
-    let restored_ms = txn.get_raw(&keys::restore_hold())?.and_then(|bytes| bytes[..].try_into().ok()).map(u64::from_be_bytes);
-    Ok(Reply::json(match moved_ms.or(restored_ms).map(Timestamp) {
+    let moved = txn.get_json::<Hold>(&keys::hold())?.map(|hold| Timestamp(hold.since_ms));
+    Ok(Reply::json(match moved.or(stored_time(txn, &keys::restore_hold())?) {
         Some(since) => json!({ "held": true, "since": since.rfc3339(), "due_leases": count_due(txn, call.now)? }),
+        None if txn.exists(&keys::expiry_hold())? => json!({ "held": false, "rotations_held": true, "expiry_held": true }),
         None if api.context.are_rotations_held() => json!({ "held": false, "rotations_held": true }),
         None => json!({ "held": false }),
     }))
 }
 
 fn end(_: &HoldApi, _: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-    for key in [keys::hold(), keys::restore_hold(), keys::rotation_hold()] {
+    for key in [keys::hold(), keys::restore_hold(), keys::expiry_hold(), keys::rotation_hold()] {
         if txn.exists(&key)? {
             tracing::info!(row = %key.path, "ending a hold");
             txn.delete(key);

@@ -10,7 +10,7 @@ use crate::base::{NodeContext, SystemApi, SystemEndpoint, keys};
 use crate::node::autopilot::{Autopilot, settings};
 use crate::node::seal::join::JoinHandler;
 use crate::set::dr::operation_token;
-use crate::snapshots::{LoadedSnapshots, RestoreOptions, Snapshots};
+use crate::snapshots::{LoadedSnapshots, RestoreHold, RestoreOptions, Snapshots};
 use coffer_barrier::Txn;
 use coffer_raft::{Member, MembershipError, RaftStatus};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
@@ -35,6 +35,11 @@ pub struct RaftApi {
 type Endpoint = SystemEndpoint<RaftApi>;
 
 const SERVER_ID: Field = Field::new("server_id", FieldType::Text, "Name of the node. Required.");
+const RESTORE: Fields = Fields::Typed(&[&[
+    Field::new("exact", FieldType::Flag, "Whether revoked credentials are valid again, and newer leases forgotten.").with_default("false"),
+    Field::new("skip_snapshot", FieldType::Flag, "Whether the present state is replaced without saving it first.").with_default("false"),
+    Field::new("hold", FieldType::Flag, "Set it to false to let the leases of another cluster's snapshot expire at once."),
+]]);
 /// Vault clients send the field to all clusters.
 const DR_TOKEN: Field = Field::new(operation_token::FIELD, FieldType::Text, "Authorizes the request on a DR secondary.");
 const REMOVE: Fields = Fields::Typed(&[&[SERVER_ID, DR_TOKEN]]);
@@ -114,6 +119,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Replaces all data of the cluster by a snapshot of this cluster.",
         AsyncHandler(|api, call, _| Box::pin(api.restore(call))),
     )
+    .fields(RESTORE)
     .writes(WriteScope::Cluster)
     .takes_snapshot(),
     Endpoint::new(
@@ -122,6 +128,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Replaces all data of the cluster by a snapshot, which may be of another cluster.",
         AsyncHandler(|api, call, _| Box::pin(api.restore(call))),
     )
+    .fields(RESTORE)
     .writes(WriteScope::Cluster)
     .takes_snapshot(),
     Endpoint::new(
@@ -130,6 +137,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Restores a snapshot, and holds the cluster: it revokes and rotates nothing.",
         AsyncHandler(|api, call, _| Box::pin(api.restore(call))),
     )
+    .fields(RESTORE)
     .writes(WriteScope::Cluster)
     .takes_snapshot(),
     Endpoint::new(
@@ -138,6 +146,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Restores a snapshot of any cluster, and holds the cluster: it revokes and rotates nothing.",
         AsyncHandler(|api, call, _| Box::pin(api.restore(call))),
     )
+    .fields(RESTORE)
     .writes(WriteScope::Cluster)
     .takes_snapshot(),
     Endpoint::new(
@@ -262,7 +271,19 @@ impl RaftApi {
     }
 
     async fn restore(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
-        let options = RestoreOptions { is_forced: call.route.pattern.contains("-force"), is_held: call.route.pattern.ends_with("/hold") };
+        let hold = match (call.route.pattern.ends_with("/hold"), call.data().flag("hold")?) {
+            (true, None | Some(true)) => RestoreHold::All,
+            (false, None) => RestoreHold::Default,
+            (false, Some(false)) => RestoreHold::Rotations,
+            _ => return Err(EngineError::invalid("hold must be true at a path that ends in /hold, and false at all others")),
+        };
+        let options = RestoreOptions {
+            is_forced: call.route.pattern.contains("-force"),
+            is_exact: call.data().flag("exact")? == Some(true),
+            skips_snapshot: call.data().flag("skip_snapshot")? == Some(true),
+            hold,
+            caller_token: call.caller.token_key.clone(),
+        };
         self.snapshots.restore(call.request.upload.as_ref(), options).await
     }
 
@@ -277,8 +298,8 @@ impl RaftApi {
             return Ok(reply);
         }
         Ok(reply.warn(format!(
-            "The snapshot has the root key of epoch {epoch}, which was replaced. A stolen site that has that key can forge such a \
-             snapshot: restore it only if you know its origin."
+            "The snapshot has the root key of epoch {epoch}, which was replaced. A stolen site or a former key holder with that key can \
+             forge such a snapshot: restore it only if you know its origin."
         )))
     }
 

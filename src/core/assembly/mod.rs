@@ -179,7 +179,8 @@ impl Services {
         let last_resort = LastResort::new(options.last_resort.clone());
         let audit = Arc::new(AuditTable::new(context.clone(), deps.audit_kinds, last_resort));
         let first_rows: Arc<dyn InitRows> = Arc::new(FirstRowsOfCore { mounts: mounts.clone(), tokens: tokens.clone() });
-        let snapshots = Snapshots::new(context.clone(), mounts.clone(), options.kept_snapshots.clone(), options.seals.clone());
+        let snapshots =
+            Snapshots::new(context.clone(), mounts.clone(), tokens.clone(), options.kept_snapshots.clone(), options.seals.clone());
         let contact = deps.primary_contact.subscribe();
         let circuit_breaker = PrimaryCircuitBreaker::new(context.clone(), upstream.clone(), streams.clone(), contact);
         let leases = Arc::new(LeaseManager::new(context.clone(), tokens.clone(), mounts.clone()));

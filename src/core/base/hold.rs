@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{NodeContext, keys};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::EngineError;
+use coffer_types::{RowKey, Timestamp};
 
 /// Warning after `restore -hold`.
 pub const RESTORE_HOLD_WARNING: &str = "this cluster is held after a restore: it revokes no leases and rotates no credentials until \
@@ -15,8 +16,19 @@ pub const RESTORE_HOLD_WARNING: &str = "this cluster is held after a restore: it
 /// Warning after the restore of another cluster's snapshot.
 pub const ROTATION_HOLD_WARNING: &str = "scheduled rotations wait, because they would lock out the cluster that the snapshot came from. \
     Once that cluster is gone, run coffer delete sys/hold";
+/// Warning after the restore of another cluster's snapshot with leases.
+pub const EXPIRY_HOLD_WARNING: &str = "the leases of the snapshot don't expire, and scheduled rotations wait, because the cluster that the \
+    snapshot came from may still use those credentials. Once that cluster is gone, run coffer delete sys/hold";
 const MOVE_HOLD_WARNING: &str = "this cluster is held after a move: it revokes no leases and rotates no credentials until \
                                 coffer operator migrate -go-live";
+
+/// Reads a raw row with a time, which a restore has written without a key.
+///
+/// # Errors
+/// If storage cannot be read.
+pub fn stored_time(txn: &mut Txn, key: &RowKey) -> Result<Option<Timestamp>, BarrierError> {
+    Ok(txn.get_raw(key)?.and_then(|bytes| bytes[..].try_into().ok()).map(u64::from_be_bytes).map(Timestamp))
+}
 
 /// Row of a held cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,6 +73,7 @@ impl NodeContext {
         let holds = [
             (keys::hold(), MOVE_HOLD_WARNING),
             (keys::restore_hold(), RESTORE_HOLD_WARNING),
+            (keys::expiry_hold(), EXPIRY_HOLD_WARNING),
             (keys::rotation_hold(), ROTATION_HOLD_WARNING),
         ];
         for (key, warning) in holds {

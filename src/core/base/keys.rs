@@ -506,6 +506,14 @@ pub fn restore_hold() -> RowKey {
 pub fn rotation_hold() -> RowKey {
     RowKey::node("sys/cluster/rotation-hold")
 }
+/// *Raw*, and a plain number: time in milliseconds of the restore of another cluster's leases, while their expiry is held.
+pub fn expiry_hold() -> RowKey {
+    RowKey::node("sys/cluster/expiry-hold")
+}
+/// *Raw*, and a plain number: time in milliseconds at which another cluster has saved the snapshot that this one comes from.
+pub fn restored_origin() -> RowKey {
+    RowKey::node("sys/cluster/restored-origin")
+}
 /// After a move from Vault: the key that signed the tokens of its clients.
 pub fn former_token_key() -> RowKey {
     RowKey::local("sys/token/former-key")
@@ -579,8 +587,13 @@ pub fn leases(scope: Scope, id: &str) -> KeyPrefix {
 }
 /// *Raw*, and a plain number: leases in `folder` when the state machine started to count them. See [`coffer_state_machine::lease_count`].
 pub fn leases_before(folder: &str) -> RowKey {
-    RowKey::local(format!("sys/lease/count-before/{folder}"))
+    RowKey::local([LEASES_BEFORE, folder].concat())
 }
+/// Reports whether `row` is one of [`leases_before`].
+pub fn is_initial_lease_count(row: &RowKey) -> bool {
+    row.path.starts_with(LEASES_BEFORE)
+}
+const LEASES_BEFORE: &str = "sys/lease/count-before/";
 /// Index for lease count quotas: the login `hash` has the role `role`, which starts with the mount path.
 pub fn lease_of_role(role: &str, hash: &str) -> RowKey {
     RowKey::new(scope_of(hash), format!("sys/lease/role/{role}/{hash}"))
@@ -633,6 +646,10 @@ pub fn expiration(due_ms: u64, what: &str) -> RowKey {
         _ => Scope::Local,
     };
     RowKey::new(scope, format!("{EXPIRATIONS}{due_ms:016x}/{what}"))
+}
+/// The entries of the local leases that are due at `due_ms`. Their names are the ids.
+pub fn lease_expirations_at(due_ms: u64) -> KeyPrefix {
+    KeyPrefix::new(Scope::Local, &*expiration(due_ms, "lease/").path)
 }
 /// The expiration queue, earliest first.
 pub fn expirations(scope: Scope) -> KeyPrefix {

@@ -59,6 +59,7 @@ impl HealthReporter {
 
     fn work(&self, txn: &mut Txn) -> Result<Work, EngineError> {
         let mut work = Work { is_held: self.deps.ctx.hold_warning()?.is_some(), ..Work::default() };
+        work.holds_expiry = txn.exists(&keys::expiry_hold())? && !self.deps.ctx.is_held()?;
         for id in crate::jobs::stored_ids(txn, ROWS_MAX)? {
             // A job of a later release may not be readable.
             let Ok(Some(job)) = txn.get_json::<Job>(&keys::job(&id)) else { continue };

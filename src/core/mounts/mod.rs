@@ -40,6 +40,7 @@ pub(crate) use periodic::periodic_functions;
 pub(crate) use periodic::tidy_mount;
 pub(crate) use plugins::catalog;
 pub use plugins::{LeaseForwarder, MountedPlugin, Plugins};
+pub(crate) use retired::copy_of_retired_row;
 pub(crate) use root_rotation::root_rotations;
 pub use router::{MountConflict, Router};
 pub use row::{ExternalPlugin, MountBackend, MountConfig, MountEntry, MountTombstone, MountedEngine, SystemTtls};

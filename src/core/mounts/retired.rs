@@ -11,7 +11,8 @@ use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::MountClass;
 use coffer_types::{KeyPrefix, Namespace, RowKey, Scope, Secret};
 
-fn copy_of(row: &RowKey) -> RowKey {
+/// Returns the key of the local copy of a retired mount's shared row.
+pub(crate) fn copy_of_retired_row(row: &RowKey) -> RowKey {
     RowKey::of_parts(Scope::Local, &[keys::RETIRED_ROWS, &row.path])
 }
 
@@ -26,6 +27,20 @@ impl MountTable {
         Ok(self.context.begin()?.exists(&keys::retired_mount(&last.row.uuid))?)
     }
 
+    /// Returns the row of a mount that leaves its path now.
+    pub(crate) fn retired_row(
+        &self,
+        txn: &mut Txn,
+        scope: Scope,
+        last: &MountTombstone,
+        namespace: &Namespace,
+    ) -> Result<RetiredMount, BarrierError> {
+        let earlier = txn.get_json::<RetiredMount>(&keys::retired_mount(&last.row.uuid))?;
+        let mut left_paths = earlier.map(|earlier| earlier.left_paths).unwrap_or_default();
+        left_paths.insert(last.path.clone(), self.context.now().0);
+        Ok(RetiredMount { last: last.clone(), namespace_path: namespace.path.clone(), is_local: scope == Scope::Local, left_paths })
+    }
+
     /// Retires a mount whose rows still exist. `pending` are writes of its shared rows that are not applied yet.
     pub(crate) async fn retire(
         &self,
@@ -37,10 +52,8 @@ impl MountTable {
         let key = keys::retired_mount(&last.row.uuid);
         let namespace = self.namespace(&mut ctx.begin()?, &last.namespace)?;
         let stored = ctx.write(|txn| {
-            let mut left_paths = txn.get_json::<RetiredMount>(&key)?.map(|earlier| earlier.left_paths).unwrap_or_default();
-            left_paths.insert(last.path.clone(), ctx.now().0);
-            let namespace_path = namespace.path.clone();
-            txn.put_json(key.clone(), &RetiredMount { last: last.clone(), namespace_path, is_local: scope == Scope::Local, left_paths });
+            let retired = self.retired_row(txn, scope, last, &namespace)?;
+            txn.put_json(key.clone(), &retired);
             Ok(())
         });
         stored.await?;
@@ -51,7 +64,7 @@ impl MountTable {
         // A job may release the mount concurrently, and no copy must outlast that.
         let copy = |txn: &mut Txn, row: &RowKey, value| {
             if txn.exists(&key)? {
-                txn.put(copy_of(row), value);
+                txn.put(copy_of_retired_row(row), value);
             }
             Ok(())
         };

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use serde_json::Value;
 
 use super::Snapshots;
+use super::report::list;
 use crate::base::{WriteError, keys};
 use crate::mounts::{MountTombstone, MountedEngine, all_paths};
 use coffer_barrier::{Keyring, decrypt_value};
@@ -17,9 +18,6 @@ use coffer_snapshot::SnapshotError;
 use coffer_storage::restore::ChunkReader;
 use coffer_types::{Namespace, RowKey, Scope};
 
-/// Maximum number of paths in a message.
-const NAMED_MAX: usize = 20;
-
 /// The credentials that a snapshot lacks.
 #[derive(Default)]
 pub(super) struct NewerCredentials {
@@ -28,13 +26,6 @@ pub(super) struct NewerCredentials {
     kept: Vec<String>,
     /// Paths of irreplaceable credentials whose configuration the snapshot doesn't have.
     dropped: Vec<String>,
-}
-
-fn list(paths: &[String]) -> String {
-    match paths.split_at_checked(NAMED_MAX) {
-        Some((named, others)) if !others.is_empty() => format!("{}, and {} more", named.join(", "), others.len()),
-        _ => paths.join(", "),
-    }
 }
 
 impl NewerCredentials {
@@ -90,7 +81,7 @@ impl Snapshots {
     }
 
     /// Returns the disabled mounts whose rows may be retained: the snapshot may enable them again.
-    fn disabled_mounts(&self) -> Result<Vec<MountedEngine>, EngineError> {
+    pub(super) fn disabled_mounts(&self) -> Result<Vec<MountedEngine>, EngineError> {
         let namespaces = self.ctx.namespaces()?;
         let mut txn = self.ctx.begin().map_err(WriteError::from)?;
         let mut mounts = Vec::new();

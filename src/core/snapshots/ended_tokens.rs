@@ -3,27 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Snapshots;
-use super::portable::OverlayPlan;
 use crate::access::token::TokenEntry;
 use crate::base::{WriteError, identity_keys, keys};
 use crate::jobs::PagedScan;
-use crate::mounts::MountEntry;
-use coffer_barrier::decrypt_value;
 use coffer_sdk::EngineError;
 use coffer_types::{RowKey, Scope};
 
-fn mount_ids(plan: &OverlayPlan) -> Result<BTreeSet<String>, EngineError> {
-    let mut ids = BTreeSet::new();
-    for (key, ciphertext) in &plan.mounts {
-        let entry = serde_json::from_slice::<MountEntry>(decrypt_value(&plan.keyring, key, ciphertext)?.expose());
-        ids.extend(entry.ok().map(|entry| entry.uuid));
-    }
-    Ok(ids)
-}
-
 impl Snapshots {
-    pub(super) async fn warn_of_ended_tokens(&self, upload: &str, plan: &OverlayPlan) -> Result<Option<String>, EngineError> {
-        let mounts = mount_ids(plan)?;
+    /// `mounts` are the ids of the snapshot's mounts.
+    pub(super) async fn warn_of_ended_tokens(&self, upload: &str, mounts: &BTreeSet<String>) -> Result<Option<String>, EngineError> {
         let mut ended = 0_u64;
         let mut tokens_by_entity = BTreeMap::<RowKey, u64>::new();
         let tokens = keys::tokens(Scope::Shared);

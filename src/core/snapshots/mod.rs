@@ -3,11 +3,17 @@
 //! Not here: the file format (`snapshot`), Raft's snapshots (`raft`), replacing the state of all nodes (`storage::restore`).
 
 pub mod auto;
+mod comparison;
 mod credentials;
 mod ended_tokens;
 mod loaded;
-mod portable;
+mod overlay;
+mod present_rows;
+mod report;
 mod restore;
+#[cfg(test)]
+mod revocation_tests;
+mod row_rules;
 mod safety_snapshot;
 mod save;
 #[cfg(test)]
@@ -22,11 +28,12 @@ use async_trait::async_trait;
 use tokio::sync::Semaphore;
 
 pub use loaded::{LoadedSnapshots, LoadedSnapshotsPart};
-pub use restore::RestoreOptions;
+pub use restore::{RestoreHold, RestoreOptions};
 pub use safety_snapshot::SafetySnapshotConfig;
 pub use save::REACHED_HEADER;
 pub use verify::{Verified, VerifyError, verify_with_shares};
 
+use crate::access::token::TokenStore;
 use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError};
 use crate::mounts::MountTable;
 use crate::node::seal::UnsealerSet;
@@ -40,6 +47,7 @@ pub(crate) const SEALED_CONTEXT: &[u8] = b"coffer snapshot v1";
 pub struct Snapshots {
     ctx: Arc<NodeContext>,
     mounts: Arc<MountTable>,
+    tokens: Arc<TokenStore>,
     keep: Option<SafetySnapshotConfig>,
     seals: UnsealerSet,
     room: Arc<Semaphore>,
@@ -56,9 +64,24 @@ impl fmt::Debug for Snapshots {
 
 impl Snapshots {
     /// Creates the service. `keep` configures the safety snapshots.
-    pub fn new(ctx: Arc<NodeContext>, mounts: Arc<MountTable>, keep: Option<SafetySnapshotConfig>, seals: UnsealerSet) -> Arc<Self> {
+    pub fn new(
+        ctx: Arc<NodeContext>,
+        mounts: Arc<MountTable>,
+        tokens: Arc<TokenStore>,
+        keep: Option<SafetySnapshotConfig>,
+        seals: UnsealerSet,
+    ) -> Arc<Self> {
         let room = Arc::new(Semaphore::new(SNAPSHOTS_MAX));
-        Arc::new(Self { ctx, mounts, keep, seals, room, restoring: tokio::sync::Mutex::default(), clearing: BackgroundTask::default() })
+        Arc::new(Self {
+            ctx,
+            mounts,
+            tokens,
+            keep,
+            seals,
+            room,
+            restoring: tokio::sync::Mutex::default(),
+            clearing: BackgroundTask::default(),
+        })
     }
 }
 

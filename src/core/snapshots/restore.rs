@@ -8,13 +8,15 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
-use tokio::sync::RwLockWriteGuard;
 
-use super::portable::{OverlayPlan, is_outdated};
+use super::overlay::OverlayPlan;
 use super::upload::drain;
 use super::{SEALED_CONTEXT, Snapshots};
 use crate::base::cluster_identity::ClusterIdentity;
-use crate::base::{CommitError, NodeCheck, RESTORE_HOLD_WARNING, ROTATION_HOLD_WARNING, RootKey, UnsealedKeys, keys};
+use crate::base::{
+    CommitError, EXPIRY_HOLD_WARNING, NodeCheck, RESTORE_HOLD_WARNING, ROTATION_HOLD_WARNING, RootKey, UnsealedKeys, WriteError, keys,
+    stored_time,
+};
 use coffer_barrier::{BarrierError, Keyring, Txn};
 use coffer_crypto::entropy::random_uuid;
 use coffer_pool::run_blocking;
@@ -49,13 +51,35 @@ const SEALED: &str = "The snapshot comes from a cluster with other keys. All nod
 const AUTO_UNSEALED: &str = "The snapshot comes from a cluster with other keys, which this cluster's seal has decrypted. All nodes unseal \
                              themselves again. The tokens and recovery keys of the snapshot are valid now, and the previous ones are deleted.";
 
+const OTHER_CLUSTER: &str = "The snapshot has this cluster's keys, but another cluster has saved it. Its tokens are valid now, and the \
+                             previous ones are deleted.";
+const EXACT: &str = "Tokens, secret IDs and certificates that were revoked since the snapshot are valid again, and newer leases are \
+                     forgotten.";
+
+/// What a restored cluster holds back in external systems.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RestoreHold {
+    /// After another cluster's snapshot: scheduled rotations, and the expiry of its leases.
+    Default,
+    /// After another cluster's snapshot: scheduled rotations.
+    Rotations,
+    /// All revocations and rotations, after any snapshot.
+    All,
+}
+
 /// Options of a restore.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct RestoreOptions {
     /// Accepts a snapshot with other keys, the loss of rotated credentials, and the end of an upgrade.
     pub is_forced: bool,
-    /// Leaves the cluster held.
-    pub is_held: bool,
+    /// Brings back what was revoked since, and forgets newer leases.
+    pub is_exact: bool,
+    /// Saves no safety snapshot.
+    pub skips_snapshot: bool,
+    /// The hold afterwards.
+    pub hold: RestoreHold,
+    /// Key of the token that stays valid.
+    pub caller_token: Option<String>,
 }
 
 /// Contents of a verified snapshot.
@@ -67,10 +91,9 @@ struct SnapshotContents {
     auto_seal: Option<Bytes>,
     /// Whether it was saved after the upgrade to this release was finished.
     is_upgraded: bool,
-    /// See [`OverlayPlan`].
-    outdated: Vec<RowKey>,
-    lease_counts: Vec<RowKey>,
-    mounts: Vec<(RowKey, Bytes)>,
+    has_portable_leases: bool,
+    /// Whether it has local leases of secrets.
+    has_local_leases: bool,
 }
 
 impl SnapshotContents {
@@ -87,13 +110,24 @@ struct Plan {
     ops: Vec<Op>,
     uses: Vec<KeyUse>,
     warnings: Vec<String>,
+    /// `None` for a snapshot with other keys.
     overlay: Option<OverlayPlan>,
 }
 
 impl Plan {
-    fn hold(&mut self, key: RowKey, warning: &str, now: Timestamp) {
+    fn put_time(&mut self, key: RowKey, time: Timestamp) {
         self.ops.retain(|op| *op.key() != key);
-        self.ops.push(Op::Put { key, value: Bytes::copy_from_slice(&now.0.to_be_bytes()) });
+        self.ops.push(Op::Put { key, value: Bytes::copy_from_slice(&time.0.to_be_bytes()) });
+    }
+
+    fn hold(&mut self, hold: RestoreHold, is_foreign: bool, found: &SnapshotContents, now: Timestamp) {
+        let (rows, warning) = match hold {
+            RestoreHold::All => (vec![keys::restore_hold()], RESTORE_HOLD_WARNING),
+            _ if !is_foreign => return,
+            RestoreHold::Default if found.has_local_leases => (vec![keys::rotation_hold(), keys::expiry_hold()], EXPIRY_HOLD_WARNING),
+            RestoreHold::Default | RestoreHold::Rotations => (vec![keys::rotation_hold()], ROTATION_HOLD_WARNING),
+        };
+        rows.into_iter().for_each(|row| self.put_time(row, now));
         self.warnings.push(warning.to_owned());
     }
 }
@@ -108,11 +142,7 @@ impl Snapshots {
     ///
     /// # Errors
     /// With a text for the operator. Nothing was changed, unless the text says that the outcome is unknown.
-    pub async fn restore(
-        &self,
-        upload: Option<&ByteStream>,
-        RestoreOptions { is_forced, is_held }: RestoreOptions,
-    ) -> Result<Reply, EngineError> {
+    pub async fn restore(&self, upload: Option<&ByteStream>, options: RestoreOptions) -> Result<Reply, EngineError> {
         match self.ctx.store.role() {
             ReplicationRole::Secondary { .. } => {
                 return Err(EngineError::invalid("this cluster is a replication secondary: restore the snapshot on its primary"));
@@ -132,18 +162,7 @@ impl Snapshots {
         self.clear().await?;
         let id = random_uuid(self.ctx.entropy.as_ref());
         tracing::warn!(upload = id, "receiving a snapshot");
-        let prepare = async {
-            self.receive(&id, upload).await?;
-            let mut plan = self.plan(&id, is_forced).await?;
-            if is_held {
-                plan.hold(keys::restore_hold(), RESTORE_HOLD_WARNING, self.ctx.now());
-            } else if plan.overlay.is_none() {
-                plan.hold(keys::rotation_hold(), ROTATION_HOLD_WARNING, self.ctx.now());
-            }
-            let freeze_guard = self.keep_present_rows(&id, &mut plan, is_forced).await?;
-            Ok((plan, freeze_guard))
-        };
-        let (plan, _freeze_guard) = match prepare.await {
+        let (plan, reply, _guards) = match self.prepare(&id, upload, options).await {
             Ok(prepared) => prepared,
             Err(error) => {
                 if let Err(left) = self.clear().await {
@@ -152,28 +171,58 @@ impl Snapshots {
                 return Err(error);
             }
         };
-        let warnings = plan.warnings.clone();
         self.put_in_place(&id, plan).await?;
         tracing::warn!(upload = id, "restored a snapshot");
-        Ok(Reply { warnings, ..Reply::empty() })
+        Ok(reply)
     }
 
-    /// Uploads the overlay. Its rows don't change until the guards are dropped.
-    async fn keep_present_rows(&self, id: &str, plan: &mut Plan, is_forced: bool) -> Result<Vec<RwLockWriteGuard<'_, ()>>, EngineError> {
-        let Some(overlay) = plan.overlay.take() else { return Ok(Vec::new()) };
-        let rotation_guard = self.ctx.rotations.write().await;
-        if self.ctx.keys().map_err(|sealed| unavailable(&sealed))?.root != overlay.root {
-            return Err(unavailable(&"the root key was replaced during the upload, and nothing has changed: restore the snapshot again"));
+    /// Does all that precedes the entry of the restore. No row changes until the returned guards are dropped.
+    async fn prepare(
+        &self,
+        id: &str,
+        upload: Option<&ByteStream>,
+        mut options: RestoreOptions,
+    ) -> Result<(Plan, Reply, impl Sized), EngineError> {
+        self.receive(id, upload).await?;
+        let uploaded = ChunkReader::new(self.ctx.store.reader(), id);
+        let found = run_blocking(move || look_through(uploaded)).await.map_err(|error| EngineError::Internal(error.to_string()))??;
+        let mut plan = self.plan(&found, options.is_forced).await?;
+        let saved_at = Timestamp::parse_rfc3339(&found.summary.meta.created).unwrap_or_default();
+        let is_foreign = plan.overlay.is_none() || self.is_of_other_cluster(&found.summary, saved_at)?;
+        if plan.overlay.is_some() {
+            plan.warnings.extend(if is_foreign { Some(OTHER_CLUSTER) } else { options.is_exact.then_some(EXACT) }.map(str::to_owned));
         }
-        let credentials = self.newer_credentials(id, &overlay.keyring).await?;
-        if !is_forced {
-            credentials.check_none_dropped()?;
+        if is_foreign {
+            options.is_exact = true;
+            plan.put_time(keys::restored_origin(), saved_at);
+            if found.has_portable_leases {
+                plan.put_time(keys::foreign_restore(), self.ctx.now());
+            }
         }
-        plan.warnings.extend(credentials.warning());
-        plan.warnings.extend(self.warn_of_ended_tokens(id, &overlay).await?);
-        let portable_guard = self.ctx.freeze_portable_rows().await;
-        self.upload_overlay(id, overlay, credentials.rows).await?;
-        Ok(vec![rotation_guard, portable_guard])
+        plan.hold(options.hold, is_foreign, &found, self.ctx.now());
+
+        // Writers of portable rows wait for their lock, so that applications get no error during a short restore.
+        let guards = (self.ctx.rotations.write().await, self.ctx.freeze_portable_rows().await, self.close().await?);
+        let mut reply = Reply::empty();
+        if let Some(overlay) = &plan.overlay {
+            let (report, warnings) = self.keep_present_rows(id, overlay, &options).await?;
+            plan.warnings.extend(warnings.into_iter().chain(report.warnings()));
+            reply = Reply::json(report.counts());
+        }
+        if !options.skips_snapshot {
+            plan.warnings.extend(self.save_before_restore(plan.overlay.is_some()).await?);
+        }
+        reply.warnings = std::mem::take(&mut plan.warnings);
+        Ok((plan, reply, guards))
+    }
+
+    /// Reports whether a snapshot with this cluster's keys is no earlier state of it: a copy gets a later backup of its original.
+    fn is_of_other_cluster(&self, summary: &Summary, saved_at: Timestamp) -> Result<bool, EngineError> {
+        let (store, cluster_id) = (&self.ctx.store, &summary.meta.cluster_id);
+        let is_own = cluster_id.is_empty() || ClusterIdentity::of(&self.ctx).is_some_and(|own| own.id == *cluster_id);
+        let is_replicated = store.role().set().is_some() || store.dr_role().set().is_some();
+        let origin = stored_time(&mut self.ctx.begin().map_err(WriteError::from)?, &keys::restored_origin())?;
+        Ok(!is_own && !is_replicated && origin.is_none_or(|origin| saved_at > origin))
     }
 
     /// Removes all stored parts.
@@ -229,11 +278,9 @@ impl Snapshots {
         }
     }
 
-    /// Reads all parts, and determines the rows to write with them.
-    async fn plan(&self, id: &str, is_forced: bool) -> Result<Plan, EngineError> {
-        let uploaded = ChunkReader::new(self.ctx.store.reader(), id);
-        let found = run_blocking(move || look_through(uploaded)).await.map_err(|error| EngineError::Internal(error.to_string()))??;
-        let mut plan = self.plan_keys(&found, is_forced).await?;
+    /// Determines the rows to write with a snapshot.
+    async fn plan(&self, found: &SnapshotContents, is_forced: bool) -> Result<Plan, EngineError> {
+        let mut plan = self.plan_keys(found, is_forced).await?;
         if found.is_upgraded && !self.ctx.is_upgraded()? {
             if !is_forced {
                 return Err(EngineError::invalid(ENDS_UPGRADE));
@@ -310,14 +357,7 @@ impl Snapshots {
             ops: vec![Op::Put { key: keys::former_keys(), value: former_keys.into() }],
             uses: uses.collect(),
             warnings: Vec::from_iter(warning.map(str::to_owned)),
-            overlay: Some(OverlayPlan {
-                keyring: if keeps_seal { all } else { restored },
-                root: held.root.clone(),
-                keeps_seal,
-                outdated: found.outdated.clone(),
-                lease_counts: found.lease_counts.clone(),
-                mounts: found.mounts.clone(),
-            }),
+            overlay: Some(OverlayPlan { keyring: Arc::new(if keeps_seal { all } else { restored }), root: held.root.clone(), keeps_seal }),
         })
     }
 
@@ -343,9 +383,6 @@ impl Snapshots {
         let mut ops: Vec<Op> = own.map(|key| Op::Delete { key }).collect();
         if let Some(cluster) = ClusterIdentity::of(&self.ctx) {
             ops.push(Op::Put { key: keys::cluster_identity_plaintext(), value: Bytes::copy_from_slice(cluster.row().expose()) });
-        }
-        if found.outdated.iter().any(|key| keys::split_lease(&key.path).is_some()) {
-            ops.push(Op::Put { key: keys::foreign_restore(), value: Bytes::copy_from_slice(&self.ctx.now().0.to_be_bytes()) });
         }
         if let Some(former) = &found.former_keys {
             ops.push(Op::Put { key: keys::former_keys(), value: former.clone() });
@@ -405,18 +442,12 @@ fn refuse_foreign(beginning: &[u8]) -> Result<(), EngineError> {
 
 fn look_through(uploaded: ChunkReader) -> Result<SnapshotContents, EngineError> {
     let (mut keyring, mut root_key, mut seal_config, mut former_keys, mut auto_seal) = (None, None, None, None, None);
-    let (mut outdated, mut lease_counts, mut mounts) = (Vec::new(), Vec::new(), Vec::new());
-    let mut upgraded = None;
-    let mount_table = keys::all_mounts(Scope::Shared);
-    let initial_counts = keys::leases_before("").path;
+    let (mut upgraded, mut has_portable_leases, mut has_local_leases) = (None, false, false);
+    let portable_leases = keys::leases(Scope::Shared, "");
+    let local_leases = [keys::leases_by_token(Scope::Local), keys::local_leases_of_portable_tokens()];
     let summary = snapshot::read(uploaded, |row| {
-        if is_outdated(&row.key) {
-            outdated.push(row.key.clone());
-        } else if row.key.path.starts_with(&*initial_counts) {
-            lease_counts.push(row.key.clone());
-        } else if row.key.scope == Scope::Shared && row.key.path.starts_with(&*mount_table.path) {
-            mounts.push((row.key.clone(), row.value.clone()));
-        }
+        has_portable_leases |= portable_leases.contains(&row.key);
+        has_local_leases |= local_leases.iter().any(|index| index.contains(&row.key));
         for (key, found) in [
             (keys::keyring(), &mut keyring),
             (keys::root_key(), &mut root_key),
@@ -440,9 +471,8 @@ fn look_through(uploaded: ChunkReader) -> Result<SnapshotContents, EngineError> 
             former_keys,
             auto_seal,
             is_upgraded: upgraded.is_some(),
-            outdated,
-            lease_counts,
-            mounts,
+            has_portable_leases,
+            has_local_leases,
         }),
         _ => Err(EngineError::invalid("the snapshot has no keyring, so its data could never be decrypted")),
     }

@@ -1,4 +1,4 @@
-//! Safety snapshot: saved before a cluster becomes a secondary, which deletes all of its data.
+//! Safety snapshot: saved before a cluster becomes a secondary or restores a snapshot, both of which replace all of its data.
 //!
 //! The file is on the node that was active then, and expires. No writes are acknowledged between the snapshot and the deletion.
 
@@ -18,7 +18,8 @@ use coffer_types::{Timestamp, Ttl};
 
 /// How often a node removes expired files.
 const TIDY_EVERY: Duration = Duration::from_secs(3600);
-const PREFIX: &str = "before-secondary-";
+const BEFORE_SECONDARY: &str = "before-secondary-";
+const BEFORE_RESTORE: &str = "before-restore-";
 const SUFFIX: &str = ".snap";
 
 /// The stanza `replication`: folder and retention of safety snapshots.
@@ -28,7 +29,7 @@ pub struct SafetySnapshotConfig {
     pub folder: PathBuf,
     /// Retention time.
     pub age: Ttl,
-    /// Most files; the oldest are removed first.
+    /// Most files of each occasion; the oldest are removed first.
     pub count: usize,
 }
 
@@ -56,10 +57,16 @@ impl SafetySnapshotConfig {
     }
 
     fn remove_old(&self, now: Timestamp) {
-        let files = list_files(&self.folder, |name| made_at(name).is_some()).unwrap_or_default();
+        for prefix in [BEFORE_SECONDARY, BEFORE_RESTORE] {
+            self.remove_old_with(prefix, now);
+        }
+    }
+
+    fn remove_old_with(&self, prefix: &str, now: Timestamp) {
+        let files = list_files(&self.folder, |name| made_at(prefix, name).is_some()).unwrap_or_default();
         let too_many = files.len().saturating_sub(self.count);
         for (number, file) in files.iter().enumerate() {
-            let is_old = made_at(&file.name).is_some_and(|made| made.plus(self.age) <= now);
+            let is_old = made_at(prefix, &file.name).is_some_and(|made| made.plus(self.age) <= now);
             if !is_old && number >= too_many {
                 continue;
             }
@@ -80,8 +87,8 @@ impl SafetySnapshotConfig {
 }
 
 /// Returns the time in the name of a safety snapshot.
-fn made_at(name: &str) -> Option<Timestamp> {
-    let digits = name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?;
+fn made_at(prefix: &str, name: &str) -> Option<Timestamp> {
+    let digits = name.strip_prefix(prefix)?.strip_suffix(SUFFIX)?;
     digits.bytes().all(|byte| byte.is_ascii_digit()).then(|| digits.parse().ok().map(Timestamp))?
 }
 
@@ -110,7 +117,39 @@ impl Snapshots {
     /// If the snapshot is incomplete, with advice for the operator. The cluster continues as before.
     pub async fn take_safety_snapshot(&self) -> Result<Option<SafetySnapshot>, EngineError> {
         let Some(keep) = &self.keep else { return Ok(None) };
-        let name = format!("{PREFIX}{:013}{SUFFIX}", self.ctx.now().0);
+        let closed = self.close().await?;
+        let path = self.save_file(keep, BEFORE_SECONDARY).await?;
+        Ok(Some(SafetySnapshot { told: self.told(&path, keep), _closed: closed }))
+    }
+
+    /// Saves a cluster that is closed for a restore. Returns the message for the operator; `None` if this node saves no safety snapshots.
+    pub(super) async fn save_before_restore(&self, has_same_keys: bool) -> Result<Option<String>, EngineError> {
+        let Some(keep) = &self.keep else { return Ok(None) };
+        let path = self.save_file(keep, BEFORE_RESTORE).await?;
+        Ok(Some(format!(
+            "The replaced state was saved to {file} on the node {node}, and is kept {time}. To return to it: coffer operator raft snapshot \
+             restore {flag} {file}",
+            file = path.display(),
+            node = self.ctx.own_name(),
+            time = keep.time(),
+            flag = if has_same_keys { "-exact" } else { "-force" },
+        )))
+    }
+
+    /// Rejects writes until the guard is dropped, and waits for those that were admitted earlier.
+    pub(super) async fn close(&self) -> Result<WriteBlockGuard, EngineError> {
+        let closed = self.ctx.block_writes();
+        let last = Command::Write(Batch { at: self.ctx.now(), ..Batch::default() });
+        let reason = match self.ctx.raft.propose(&last).await {
+            Ok(ApplyOutcome::Committed(_)) => return Ok(closed),
+            Ok(_) => "the cluster rejects writes now".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        Err(EngineError::Unavailable(format!("nothing was changed: {reason}")))
+    }
+
+    async fn save_file(&self, keep: &SafetySnapshotConfig, prefix: &'static str) -> Result<PathBuf, EngineError> {
+        let name = format!("{prefix}{:013}{SUFFIX}", self.ctx.now().0);
         let path = keep.folder.join(&name);
         let refused = |why: &dyn std::fmt::Display| {
             EngineError::Unavailable(format!(
@@ -120,18 +159,10 @@ impl Snapshots {
             ))
         };
         let room = self.room.clone().acquire_owned().await.map_err(|closed| refused(&closed))?;
-        let closed = self.ctx.block_writes();
-        // Writes that were admitted earlier are in the log before this entry.
-        let last = Command::Write(Batch { at: self.ctx.now(), ..Batch::default() });
-        match self.ctx.raft.propose(&last).await {
-            Ok(ApplyOutcome::Committed(_)) => {}
-            Ok(_) => return Err(refused(&"the cluster rejects writes now")),
-            Err(error) => return Err(refused(&error)),
-        }
         let mut source = self.open_in(room, CancellationToken::new()).map_err(|error| refused(&error))?;
         let (keeping, now) = (keep.clone(), self.ctx.now());
         let written = run_blocking(move || {
-            let written = remove_partial_files(&keeping.folder, |name| made_at(name).is_some())
+            let written = remove_partial_files(&keeping.folder, |name| made_at(prefix, name).is_some())
                 .and_then(|()| write_file(&keeping.folder, &name, &mut source, u64::MAX));
             if written.is_ok() {
                 keeping.remove_old(now);
@@ -139,8 +170,8 @@ impl Snapshots {
             written
         });
         let bytes = written.await.map_err(|error| refused(&error))?.map_err(|error| refused(&error))?;
-        tracing::warn!(file = %path.display(), bytes, "saved a safety snapshot before this cluster becomes a secondary");
-        Ok(Some(SafetySnapshot { told: self.told(&path, keep), _closed: closed }))
+        tracing::warn!(file = %path.display(), bytes, "saved a safety snapshot before the data of this cluster are replaced");
+        Ok(path)
     }
 
     fn told(&self, path: &Path, keep: &SafetySnapshotConfig) -> String {
@@ -162,8 +193,10 @@ mod tests {
     fn what_is_old_or_too_much_goes_and_nothing_else() {
         let temp = tempfile::tempdir().unwrap();
         let keep = SafetySnapshotConfig { folder: temp.path().to_owned(), age: Ttl(10), count: 2 };
-        let name = |at: u64| format!("{PREFIX}{at:013}{SUFFIX}");
-        let others = ["before-secondary-.snap", "before-secondary-12x.snap", "vault-snapshot-1.snap", "0"].map(str::to_owned);
+        let name = |at: u64| format!("{BEFORE_SECONDARY}{at:013}{SUFFIX}");
+        let others =
+            ["before-secondary-.snap", "before-secondary-12x.snap", "before-restore-0000000099000.snap", "vault-snapshot-1.snap", "0"]
+                .map(str::to_owned);
         for file in others.iter().cloned().chain([1000, 5000, 9000].map(name)) {
             std::fs::write(temp.path().join(file), "x").unwrap();
         }

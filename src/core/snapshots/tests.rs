@@ -16,7 +16,7 @@ use coffer_snapshot::{SnapshotError, SnapshotRow, read};
 use coffer_state_machine::{PrimaryState, ReplicationRole, SyncState};
 use coffer_types::{Generation, RowKey, Scope, Secret, SetId};
 
-const SAVE: &str = "sys/storage/raft/snapshot";
+pub(super) const SAVE: &str = "sys/storage/raft/snapshot";
 const FORCE: &str = "sys/storage/raft/snapshot-force";
 const LOAD: &str = "sys/storage/raft/snapshot-load";
 
@@ -30,7 +30,7 @@ async fn cluster_with_seal_key(seed: u64, byte: u8) -> TestCore {
     TestCore::sealed_with(seals, TestNode::seeded(seed), coffer_auth::ALL, Arc::new(NoPrimary)).await
 }
 
-async fn save(test: &TestCore) -> Vec<u8> {
+pub(super) async fn save(test: &TestCore) -> Vec<u8> {
     let streamed = test.call(Operation::Read, SAVE, Value::Null).await.unwrap().streamed.unwrap();
     let parts: Vec<Bytes> = streamed.body.take().unwrap().try_collect().await.unwrap();
     parts.concat()
@@ -60,17 +60,22 @@ async fn write_policy(test: &TestCore, name: &str, path: &str) {
 }
 
 /// Restarts all services of the active node.
-async fn active_again(test: &TestCore) {
+pub(super) async fn active_again(test: &TestCore) {
     let mut node_state = test.core.lifecycle().follow_node_state();
     let active = node_state.wait_for(|node_state| *node_state == NodeState::Active);
     tokio::time::timeout(Duration::from_secs(20), active).await.unwrap().unwrap();
 }
 
 /// Restores, and waits until the node is active again.
-async fn restore(test: &TestCore, path: &str, bytes: &[u8]) -> Response {
+pub(super) async fn restore(test: &TestCore, path: &str, bytes: &[u8]) -> Response {
+    restore_as(test, &test.root, path, Value::Null, bytes).await
+}
+
+pub(super) async fn restore_as(test: &TestCore, token: &Secret<String>, path: &str, fields: Value, bytes: &[u8]) -> Response {
     let mut node_state = test.core.lifecycle().follow_node_state();
     node_state.mark_unchanged();
-    let response = upload(test, path, bytes).await.unwrap();
+    let (token, upload) = (Some(token.clone()), Some(ByteStream::of(Bytes::copy_from_slice(bytes))));
+    let response = test.core.serve(Request { token, upload, ..test.request(Operation::Update, path, fields) }).await.unwrap();
     tokio::time::timeout(Duration::from_secs(20), node_state.changed()).await.unwrap().unwrap();
     response
 }
@@ -113,7 +118,8 @@ async fn a_cluster_becomes_what_it_was_and_keeps_its_own_rows() {
     let (before, identity) = (test.core.context().store.positions(), ClusterIdentity::of(test.core.context()));
 
     let response = restore(&test, SAVE, &saved).await;
-    assert!(response.warnings.is_empty(), "{:?}", response.warnings);
+    let counts = json!({ "returned": 0, "reverted": 1, "lost_keys": 0, "revoked_credentials": 0, "ended_tokens": 1, "newer_leases": 0 });
+    assert_eq!(Value::from(response.data.unwrap()), counts);
     active_again(&test).await;
     assert_eq!(policy(&test, "one").await.unwrap(), "path \"a\" { capabilities = [\"read\"] }");
     assert_eq!(policy(&test, "two").await, None);

@@ -68,6 +68,8 @@ pub struct EngineKind {
     pub after_hand_over: fn(row: &str, &mut crate::Storage<'_>, coffer_types::Timestamp),
     /// All rows of the kind, each with its undo, or with the reason why it has no history.
     pub history: HistoryRows,
+    /// Rules of a restore, by prefix; the first match applies. Other `local` rows are kept, and all others replaced.
+    pub on_restore: &'static [(&'static str, crate::OnRestore)],
     /// Login rules for the user lockout; `None` if the engine has no logins with guessable secrets.
     pub login: Option<LoginRules>,
     /// Returns the role of a login with these fields, for quotas that apply to one role.
@@ -111,6 +113,7 @@ impl EngineKind {
             deletion_wins: |_| false,
             after_hand_over: |_, _, _| {},
             history: &[],
+            on_restore: &[],
             login: None,
             login_role: None,
             accessor_field: None,
@@ -122,6 +125,15 @@ impl EngineKind {
             migrate: None,
             migrate_lease: None,
             open,
+        }
+    }
+
+    /// Returns the rule of a restore for a row of the engine's storage.
+    pub fn restore_rule(&self, row: &str) -> crate::OnRestore {
+        match self.on_restore.iter().find(|(prefix, _)| row.starts_with(prefix)) {
+            Some((_, rule)) => *rule,
+            None if self.local.iter().any(|prefix| row.starts_with(prefix)) => crate::OnRestore::Kept,
+            None => crate::OnRestore::Replaced,
         }
     }
 

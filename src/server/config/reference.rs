@@ -356,10 +356,10 @@ pub const STANZAS: &[StanzaKeys] = &[
             key(
                 "kept_snapshots_path",
                 "",
-                "Folder for the snapshot that a cluster saves before it becomes a secondary. Default: `kept-snapshots` in the data folder",
+                "Folder for the snapshots before a restore, or before becoming a secondary. Default: `kept-snapshots` in the data folder",
             ),
             key("kept_snapshots_max_age", "720h", "Maximum age of these snapshots"),
-            key("kept_snapshots_max_count", "5", "Maximum number of these snapshots"),
+            key("kept_snapshots_max_count", "5", "Maximum number of these snapshots, of each kind"),
         ],
     },
     StanzaKeys {

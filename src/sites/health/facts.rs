@@ -162,6 +162,8 @@ pub struct Work {
     pub irrevocable_leases: usize,
     /// Whether rotations and revocations are held since a restore or a move.
     pub is_held: bool,
+    /// Whether a restore has held the expiry of leases, although no operator has asked for that.
+    pub holds_expiry: bool,
 }
 
 /// A schedule of automated snapshots at one site.

@@ -68,22 +68,18 @@ fn a_reload_does_not_wait_for_a_configuration_from_a_pipe() {
 }
 
 #[test]
-fn a_forced_restore_asks_for_the_hold_on_a_terminal_and_warns_elsewhere() {
+fn a_forced_restore_of_the_own_snapshot_holds_only_on_request() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(folder.path(), "choice", 1);
     let restore = "coffer operator raft snapshot restore -force a.snap";
-    let on_terminal = |response| run(cluster.active(), &cluster.root, &["script", "-qec", restore, "typescript"], response);
-    let is_held = || cluster.active().get("sys/hold", &cluster.root).unwrap().1;
+    let hold = || cluster.active().get("sys/hold", &cluster.root).unwrap().1["data"].clone();
     check(&cluster, "coffer operator raft snapshot save a.snap", "");
-    let unheld = is_held()["data"].clone();
+    let unheld = hold();
 
-    let (is_success, output) = on_terminal("\n");
-    assert!(!is_success && output.contains("Use -hold?") && output.contains("Nothing was changed"), "{output}");
-    check(&cluster, restore, "WARNING! Without -hold");
-    check(&cluster, &format!("test -z \"$({restore} -hold=false 2>&1 | grep -e -hold)\""), "");
-    assert_eq!(is_held()["data"], unheld);
-    let (is_success, output) = on_terminal("yes\n");
-    assert!(is_success && is_held()["data"] != unheld, "{output}");
+    check(&cluster, restore, "The replaced state was saved");
+    assert_eq!(hold(), unheld);
+    check(&cluster, &format!("{restore} -hold"), "this cluster is held");
+    assert_ne!(hold(), unheld);
 }
 
 #[test]

@@ -62,7 +62,10 @@ fn load(run: &mut Invocation) -> Outcome {
     let path = run.arg(0).trim().to_owned();
     let file = InputFile::open(path.as_ref()).map_err(|error| Failure::remote(format!("Error opening snapshot file {path:?}: {error}")))?;
     let source = || file.reader().map(|file| Box::new(file) as Box<dyn Read>);
-    let response = run.client()?.upload(LOADED, &source).map_err(|error| error.during("Error loading the snapshot"))?;
+    let response = run
+        .client()?
+        .upload(ApiCall::post(LOADED, serde_json::Value::Null), &source)
+        .map_err(|error| error.during("Error loading the snapshot"))?;
     run.show_secret(&response.json().unwrap_or_default())
 }
 

@@ -99,8 +99,12 @@ document.addEventListener("submit", async (event) => {
   try {
     const url = location.pathname + (form.querySelector("[name=force]").checked ? "?force" : "");
     const answer = await fetch(url, { method: "POST", body: form.querySelector("[type=file]").files[0] });
-    if (answer.ok) return location.assign("/ui/");
     const text = await answer.text();
+    if (answer.ok) {
+      const lines = ["The snapshot is restored.", ...((text && JSON.parse(text).warnings) || [])];
+      const paragraphs = lines.map((line) => Object.assign(document.createElement("p"), { textContent: line }));
+      return form.replaceChildren(...paragraphs, Object.assign(document.createElement("a"), { href: "/ui/", className: "button", textContent: "Continue" }));
+    }
     message.textContent = text.startsWith("{") ? JSON.parse(text).errors.join("; ") || `The server answered ${answer.status}.` : text;
   } catch {
     message.textContent = "The server does not answer: look whether the snapshot is in place before you try again.";

@@ -25,7 +25,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
     let active = leader["leader_address"].as_str().unwrap_or_default().trim_end_matches('/');
     let body = html! {
         section.card.form {
-            p.lead { "The snapshot replaces all data of the cluster: secrets, users, tokens, policies. Changes since the snapshot are lost." }
+            p.lead { "The snapshot replaces all secrets, users and policies of the cluster. What was revoked since stays revoked. The present state is saved on the active node first." }
             @if leader["is_self"] != true {
                 (parts::notice(StatusStyle::Busy, html! { "Only the active node can restore a snapshot. " a href=(format!("{active}/ui/cluster/restore")) { "Open the active node" } "." }))
             } @else {

@@ -74,7 +74,7 @@ impl ActiveNodeService for ExpirationWorker {
         }
         let leases = self.leases.clone();
         self.task.start(async move {
-            tokio::join!(Dispatcher::new(leases.clone()).run(), leases.watch_portable_tokens());
+            tokio::join!(Dispatcher::new(leases.clone()).run(), leases.watch_portable_tokens(), leases.watch_expiry_hold());
         });
         Ok(())
     }

@@ -10,6 +10,7 @@ mod backlog;
 mod bulk;
 mod expiration;
 mod external_tasks;
+mod held;
 pub(crate) mod lookup;
 mod metrics;
 pub(crate) mod owners;

@@ -13,7 +13,7 @@ use super::lookup::{LeaseRecord, find};
 use super::revoke::is_portable_secret;
 use super::{LeaseManager, metrics};
 use crate::access::Lease;
-use crate::base::{keys, portable};
+use crate::base::{keys, portable, stored_time};
 use coffer_barrier::Txn;
 use coffer_sdk::{Caller, EngineError};
 
@@ -57,8 +57,8 @@ impl LeaseManager {
 
     /// Lists an expired lease from the backup of another cluster as irrevocable, unless it was renewed here. Returns whether it did.
     pub(super) fn abandon_if_foreign(txn: &mut Txn, lease: &Lease) -> Result<bool, EngineError> {
-        let restored_ms = txn.get_raw(&keys::foreign_restore())?.and_then(|bytes| bytes[..].try_into().ok()).map(u64::from_be_bytes);
-        let is_foreign = restored_ms.is_some_and(|restored_ms| lease.renewed_ms.unwrap_or(lease.issued_ms) <= restored_ms);
+        let is_foreign =
+            stored_time(txn, &keys::foreign_restore())?.is_some_and(|restored| lease.renewed_ms.unwrap_or(lease.issued_ms) <= restored.0);
         if is_foreign {
             Self::mark_irrevocable(txn, lease.clone(), FOREIGN);
         }

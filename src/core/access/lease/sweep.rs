@@ -249,7 +249,8 @@ impl LeaseManager {
             return self.settle(txn, now).await;
         }
         if !portable::is_portable(id) {
-            return self.revoke_expired(txn, &lease).await;
+            let is_held = Self::hold_expiry(&mut txn, &lease)?;
+            return if is_held { self.settle(txn, now).await } else { self.revoke_expired(txn, &lease).await };
         }
         if Self::abandon_if_foreign(&mut txn, &lease)? {
             return self.settle(txn, now).await;

@@ -137,6 +137,11 @@ impl TokenStore {
         sites.staleness().map_or(Ok(()), |reason| Err(TokenError::Stale(reason)))
     }
 
+    /// Reports whether a token that isn't marked as revoked has ended with its namespace or its auth method.
+    pub(crate) fn has_lost_origin(&self, entry: &TokenEntry) -> Result<bool, TokenError> {
+        Ok(!self.has_namespace(entry)? || self.is_of_gone_mount(entry))
+    }
+
     /// Deleting a namespace invalidates its tokens immediately; their rows are deleted later.
     fn has_namespace(&self, entry: &TokenEntry) -> Result<bool, TokenError> {
         if entry.namespace.is_root() {

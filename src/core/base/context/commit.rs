@@ -21,7 +21,7 @@ use coffer_storage::ReadView;
 use coffer_types::limits::{CONFLICT_RETRIES_MAX, FAILOVER_POLL_INTERVAL, FAILOVER_WAIT_MAX};
 use coffer_types::{KeyPrefix, RowKey, Scope, Term, Timestamp};
 
-const CLOSED: &str = "this cluster is becoming a secondary and would lose new writes: try again later";
+const CLOSED: &str = "this cluster is becoming a secondary or restoring a snapshot, and would lose new writes: try again later";
 
 /// The result of a commit that has not failed.
 #[derive(Clone, Copy, Debug)]

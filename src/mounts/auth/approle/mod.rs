@@ -36,7 +36,7 @@ use coffer_sdk::Handler::SyncHandler;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::undo::{Exception, HistoryRows, Phase, RowKind};
 use coffer_sdk::{
-    Access, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, LoginRules, MountClass, PeriodicContext,
+    Access, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, LoginRules, MountClass, OnRestore, PeriodicContext,
     RenewalRequest, Storage, WriteScope, open,
 };
 use role::Role;
@@ -49,6 +49,12 @@ const TIDY_EVERY: Duration = Duration::from_secs(60);
 /// Auth method `approle`.
 pub static KIND: EngineKind = EngineKind {
     history: HISTORY,
+    on_restore: &[
+        ("role/", OnRestore::Owner(secret_id::folder_of_role)),
+        ("secret-id/", OnRestore::Spendable),
+        ("local/secret-id/", OnRestore::Spendable),
+        (secret_id::LOCAL, OnRestore::Replaced),
+    ],
     page: Some(&page::PAGE),
     api_path: |_, row| hand_over::api_path(row),
     merge: hand_over::merge,

@@ -65,6 +65,11 @@ impl CountedCredential for SecretId {
     }
 }
 
+/// Returns the folder with the secret IDs of a stored role.
+pub(super) fn folder_of_role(stored: &[u8]) -> Option<String> {
+    serde_json::from_slice(stored).ok().map(|role| SecretIds::of(&role).folder())
+}
+
 /// Secret IDs of one role.
 pub(super) struct SecretIds {
     /// [`LOCAL`], or empty for replicated rows.

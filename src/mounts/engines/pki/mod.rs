@@ -53,7 +53,7 @@ use async_trait::async_trait;
 use serde_json::{Map, Value};
 
 use coffer_sdk::migrate::same_lease_data;
-use coffer_sdk::{Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, Mount, MountClass, PeriodicContext, Storage, open};
+use coffer_sdk::{Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, Mount, MountClass, OnRestore, PeriodicContext, Storage, open};
 use coffer_types::{RowKey, Timestamp};
 
 /// Interval of tidying, and of revocations that other clusters request.
@@ -62,6 +62,17 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// The kind `pki`.
 pub static KIND: EngineKind = EngineKind {
     history: undo::HISTORY,
+    on_restore: &[
+        (certs::CERTS, OnRestore::Final),
+        (certs::EXPIRES, OnRestore::Final),
+        (revoke::REVOKED, OnRestore::Final),
+        (revoke::LISTED, OnRestore::Final),
+        (revoke::ISSUERS, OnRestore::Final),
+        (revocation_queue::QUEUE, OnRestore::Final),
+        ("unified/", OnRestore::Final),
+        (keys::PRIVATE, OnRestore::Key),
+        (urls::CLUSTER, OnRestore::Replaced),
+    ],
     local: &[acme::ROWS, certs::CERTS, certs::EXPIRES, revoke::REVOKED, revoke::LISTED, "cluster/"],
     secrets_survive_move: true,
     api_path: hand_over::api_path,

@@ -12,7 +12,7 @@ use super::revoke;
 use coffer_sdk::{BarrierError, EngineError, Page, PeriodicContext, Reply, Storage};
 use coffer_types::{Secret, Timestamp};
 
-const QUEUE: &str = "revocation-queue/";
+pub(super) const QUEUE: &str = "revocation-queue/";
 const READ_UP_TO: &str = "cluster/queue";
 
 /// Maximum number of requests that one transaction handles or deletes.

@@ -53,6 +53,7 @@ const INTERVAL: Duration = Duration::from_secs(60);
 /// The kind `transit`.
 pub static KIND: EngineKind = EngineKind {
     history: undo::HISTORY,
+    on_restore: &[(undo::VERSIONS, coffer_sdk::OnRestore::Key)],
     after_hand_over: undo::after_hand_over,
     managed_keys: managed::all,
     page: Some(&page::PAGE),

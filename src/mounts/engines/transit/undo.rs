@@ -14,7 +14,7 @@ use coffer_types::Timestamp;
 
 type KeyVersions = BTreeMap<u32, Version>;
 
-const VERSIONS: &str = "version/";
+pub(super) const VERSIONS: &str = "version/";
 
 pub(super) const HISTORY: HistoryRows = &[
     (KEYS, RowKind::Object(Phase::Keys, restore_key)),

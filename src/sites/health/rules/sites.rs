@@ -252,7 +252,11 @@ fn check_work(site: &Site, now_ms: u64, findings: &mut Findings) {
             "Repair the external system, and revoke them: `coffer lease revoke`.",
         );
     }
-    if site.work.is_held {
+    if site.work.holds_expiry {
+        let message = format!("The leases that {id} has restored from another cluster don't expire, so their secrets stay valid.");
+        let advice = format!("Once that cluster is gone, run {}.", command_at(site, "delete", "sys/hold"));
+        findings.add(Kind::RotationsHeld, Critical, subject, message, advice);
+    } else if site.work.is_held {
         let message = format!("{id} rotates and revokes no credentials since a restore or a move.");
         findings.add(Kind::RotationsHeld, Warning, subject, message, format!("{} shows how to resume.", command_at(site, "status", "")));
     }

@@ -17,7 +17,7 @@ use crate::failure::{Failure, Outcome};
 use crate::fields::text;
 use crate::invocation::{Invocation, members_of};
 use crate::named_file::{self, InputFile};
-use crate::{confirm, prompt};
+use crate::prompt;
 use coffer_snapshot::{SnapshotOrigin, check};
 use serde_json::Value;
 
@@ -49,8 +49,10 @@ pub const COMMANDS: &[Command] = &[
             Flag::switch("force", "Permit a snapshot of another cluster. Afterwards, the unseal keys of that cluster apply.").or("f"),
             Flag::switch(
                 "hold",
-                "Revoke no leases and rotate no credentials afterwards, for a rehearsal or an inspection. With -force, a terminal asks for it.",
+                "Revoke no leases and rotate no credentials afterwards, for an inspection. With -hold=false, another cluster's leases expire at once.",
             ),
+            Flag::switch("exact", "Also bring back tokens, secret IDs and certificates that were revoked since, and forget newer leases."),
+            Flag::switch("skip-snapshot", "Do not save the present state first."),
         ],
         prints: OutputKind::Text,
         run: restore,
@@ -59,9 +61,6 @@ pub const COMMANDS: &[Command] = &[
 
 /// Interval of progress updates.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
-
-const WITHOUT_HOLD: &str = "Without -hold, the restored cluster revokes the leases of the snapshot when they expire. If the cluster of the \
-                            snapshot still runs, that deletes its database users. Use -hold for a rehearsal or an inspection.";
 
 /// Shows progress on a terminal.
 struct Progress {
@@ -173,7 +172,10 @@ fn verify(run: &mut Invocation) -> Outcome {
         (run.local.verify_snapshot)(&file, &shares).map_err(failed)?
     } else {
         let source = || upload_of(&file);
-        let response = run.client()?.upload("sys/storage/raft/snapshot-verify", &source).map_err(|error| error.during(VERIFY_ERROR))?;
+        let response = run
+            .client()?
+            .upload(ApiCall::post("sys/storage/raft/snapshot-verify", Value::Null), &source)
+            .map_err(|error| error.during(VERIFY_ERROR))?;
         let envelope = response.json().unwrap_or_default();
         for warning in envelope.get("warnings").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str) {
             run.warn(&format!("WARNING! {warning}"));
@@ -196,7 +198,6 @@ fn restore(run: &mut Invocation) -> Outcome {
     let client = run.client()?;
     let unreadable = |error| Failure::remote(format!("Error opening snapshot file {path:?}: {error}"));
     let file = InputFile::open(path.as_ref()).map_err(unreadable)?;
-    let mut holds = run.is("hold");
     if !client.explains() {
         // Detect a damaged file before sending it.
         let summary = check(file.reader().map_err(unreadable)?);
@@ -204,14 +205,14 @@ fn restore(run: &mut Invocation) -> Outcome {
         if let (SnapshotOrigin::Ours(summary), true) = (&summary, io::stderr().is_terminal()) {
             run.warn(&format!("Restoring the cluster {:?} as it was at {}.", summary.meta.cluster_name, summary.meta.created));
         }
-        if run.is("force") {
-            holds = confirm::switch(run, "hold", WITHOUT_HOLD)?;
-        }
     }
     let target = if run.is("force") { "sys/storage/raft/snapshot-force" } else { "sys/storage/raft/snapshot" };
-    let target = [target, if holds { "/hold" } else { "" }].concat();
+    let call = ApiCall::post([target, if run.is("hold") { "/hold" } else { "" }].concat(), Value::Null)
+        .with_some("hold", (run.parsed.has("hold") && !run.is("hold")).then_some("false"))
+        .with_some("exact", run.is("exact").then_some("true"))
+        .with_some("skip_snapshot", run.is("skip-snapshot").then_some("true"));
     let source = || upload_of(&file);
-    let response = client.upload(&target, &source).map_err(|error| error.during("Error installing the snapshot"))?;
+    let response = client.upload(call, &source).map_err(|error| error.during("Error installing the snapshot"))?;
     run.warn_of(&response.json().unwrap_or_default());
     Ok(0)
 }

@@ -6,6 +6,8 @@ use serde_json::json;
 
 use super::DATABASE;
 use super::on_request::{ROTATE, check_login, start_database};
+use crate::support::manual::shows;
+use crate::support::portable::{lookup, token_in};
 use crate::support::roles::TIMEOUT;
 use crate::support::root_rotation::{LAST, read};
 use coffer_testkit::cluster::database::new_user;
@@ -89,4 +91,60 @@ fn copies_rotate_nothing_and_a_held_one_revokes_nothing() {
     node.must("DELETE", "sys/hold", root, &json!({})).unwrap();
     wait_until("the password is rotated", TIMEOUT, || read(node, root, DATABASE, LAST).is_string());
     check_login(node, root);
+}
+
+#[test]
+fn a_restore_forgets_no_database_user_and_can_be_undone() {
+    let folder = tempfile::tempdir().unwrap();
+    let [empty, backup] = ["empty", "backup"].map(|name| folder.path().join(name));
+    let cluster = Cluster::start(folder.path(), "first", 1);
+    snapshot(&cluster, &["save"], &empty, 0);
+    let (root, server) = (&cluster.root, start_database(&cluster));
+    let [revoked, ..] = new_user(cluster.active(), root);
+    snapshot(&cluster, &["save"], &backup, 0);
+    cluster.active().put_ok("sys/leases/revoke", root, &json!({"lease_id": revoked}));
+    let newer_token = token_in(&cluster.active().put_ok("auth/token/create", root, &json!({})));
+    let [newer, ..] = new_user(cluster.active(), &newer_token);
+    let lease_status = |id: &str| cluster.active().put("sys/leases/lookup", root, &json!({"lease_id": id})).unwrap().0;
+
+    let output = snapshot(&cluster, &["restore"], &backup, 0);
+    assert!(shows(&output, "1 newer token(s) are revoked … 1 newer lease(s) stay"), "{output}");
+    let accessors =
+        || cluster.active().call("LIST", "auth/token/accessors", root, None).unwrap().1["data"]["keys"].as_array().map(Vec::len);
+    wait_until("the newer token has ended", TIMEOUT, || accessors() == Some(1));
+    assert_eq!(([lease_status(&revoked), lease_status(&newer)], server.user_count()), ([400, 200], 1));
+
+    let replaced = output.split_whitespace().rfind(|word| word.contains("before-restore-")).unwrap();
+    snapshot(&cluster, &["restore", "-exact"], Path::new(replaced), 0);
+    assert_eq!(lookup(cluster.active(), &newer_token).0, 200);
+
+    assert!(!snapshot(&cluster, &["restore", "-skip-snapshot"], &empty, 0).contains("before-restore-"));
+    wait_until("the user of the removed mount is deleted", TIMEOUT, || server.user_count() == 0);
+}
+
+#[test]
+fn a_copy_holds_the_expiry_of_the_snapshots_leases_by_default() {
+    let folder = tempfile::tempdir().unwrap();
+    let backup = folder.path().join("backup");
+    let [mut source, copy] = ["source", "copy"].map(|name| Cluster::start(folder.path(), name, 1));
+    let (root, server) = (&source.root.clone(), start_database(&source));
+    let [lease_id, ..] = new_user(source.active(), root);
+    source.active().put_ok("sys/leases/renew", root, &json!({"lease_id": lease_id, "increment": 4}));
+    snapshot(&source, &["save"], &backup, 0);
+    source.nodes[0].kill();
+    assert!(snapshot(&copy, &["restore", "-force"], &backup, 0).contains("sys/hold"));
+    wait_until("the node is sealed", TIMEOUT, || copy.nodes[0].health() == 503);
+    copy.nodes[0].unseal(&source.keys);
+
+    let node = copy.active();
+    let [own, ..] = new_user(node, root);
+    node.put_ok("sys/leases/renew", root, &json!({"lease_id": own, "increment": 5}));
+    wait_until("the copy's own lease expires", TIMEOUT, || {
+        node.put("sys/leases/lookup", root, &json!({"lease_id": own})).unwrap().0 == 400
+    });
+    assert_eq!(server.user_count(), 1);
+    let (_, health) = node.coffer(&["health", "-format=json"], &[("VAULT_TOKEN", root)]);
+    assert!(health.contains("critical") && health.contains("sys/hold"), "{health}");
+    node.must("DELETE", "sys/hold", root, &json!({})).unwrap();
+    wait_until("the held lease expires", TIMEOUT, || server.user_count() == 0);
 }

@@ -160,7 +160,7 @@ fn send(
         let after = if operation.total == Some(count) { after(elapsed) } else { None };
         after.unwrap_or_else(|| line(&operation, count, elapsed))
     };
-    let response = with_line(progress, || client.upload(path, &open))?;
+    let response = with_line(progress, || client.upload(ApiCall::post(path, Value::Null), &open))?;
     Ok(members_of(&response.json().unwrap_or_default()))
 }
 
