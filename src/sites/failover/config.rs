@@ -42,6 +42,9 @@ pub struct GroupConfig {
     pub timeout: Duration,
     /// The intended voters. Raft's membership follows them.
     pub voters: Voters,
+    /// Stolen members. Their voters are rejected at once, because a thief could lead the group and never commit its own removal.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub stolen: BTreeSet<String>,
 }
 
 impl GroupConfig {

@@ -66,7 +66,7 @@ impl Net {
 
     async fn pair(self: &Arc<Self>, tokens: &[JoinToken], at: usize, secret: &str, is_dry_run: bool) -> Result<(), String> {
         let voters = tokens.iter().map(|token| (token.id.clone(), token.voter.clone())).collect();
-        let config = GroupConfig { id: "group".to_owned(), founder: tokens[0].id.clone(), timeout: Duration::from_secs(2), voters };
+        let config = GroupConfig { id: "group".to_owned(), founder: tokens[0].id.clone(), timeout: Duration::from_secs(2), voters, stolen: [].into() };
         configure_witness(Arc::new(Port(self.clone(), "primary")), new_record().server, &config, &tokens[at].id, secret, is_dry_run).await
     }
 
@@ -241,7 +241,7 @@ async fn a_message_after_a_shutdown_that_abandoned_a_save_gets_an_error() {
     let JoinToken { id, voter, .. } = JoinToken::parse(&record.join_token("a").unwrap()).unwrap();
     let fingerprint = voter.fingerprints.first().unwrap().clone();
     let voters = [(id.clone(), voter)].into();
-    let config = GroupConfig { id: "group".to_owned(), founder: id.clone(), timeout: Duration::from_secs(2), voters };
+    let config = GroupConfig { id: "group".to_owned(), founder: id.clone(), timeout: Duration::from_secs(2), voters, stolen: [].into() };
     let host = Arc::new(HangingHost::default());
     let client = Arc::new(Port(Arc::default(), "a"));
     let group = Group::start(id.clone(), config, record.server, StoredGroup::default(), host.clone(), client).await.unwrap();

@@ -112,7 +112,7 @@ impl Replication {
             Some(group) => (group.id, group.founder),
             None => (random_uuid(self.ctx.entropy.as_ref()), own_identity(&mut self.site.begin()?)?.cluster_id),
         };
-        Ok(GroupConfig { id, founder, timeout: settings.timeout, voters })
+        Ok(GroupConfig { id, founder, timeout: settings.timeout, voters, stolen: [].into() })
     }
 
     /// Pairs the witness, or closes the group, before `config` is stored. Returns a warning.

@@ -6,7 +6,7 @@ use futures::future::join_all;
 
 use super::Supervisor;
 use crate::set::protocol::GetClusters;
-use crate::set::record::{FailoverSettings, Member, MemberCredentials, ReplicationConfig, complete_members, members};
+use crate::set::record::{Exposure, FailoverSettings, Member, MemberCredentials, ReplicationConfig, complete_members, members};
 use coffer_crypto::cert::PeerCredentials;
 use coffer_failover::{GroupConfig, Voter, Voters, configure_witness};
 use coffer_sdk::EngineError;
@@ -101,14 +101,18 @@ impl Supervisor {
         };
         let before = self.gate.policy().config.failover.clone();
         let voters = self.collect_voters(&before).await?;
+        let stolen = Exposure::read(&mut self.performance.site.begin()?)?.unwrap_or_default().sites;
         // A closed group is left by a call that turned automatic failover off, and was interrupted.
-        let config = if group.state().is_closed { None } else { before.group.clone().map(|config| GroupConfig { voters, ..config }) };
+        let config = if group.state().is_closed { None } else { before.group.clone().map(|config| GroupConfig { voters, stolen, ..config }) };
         let next = FailoverSettings { group: config, set: self.widest_set(), ..before.clone() };
         let stored = self.ctx.write(|txn| match ReplicationConfig::read(txn)?.filter(|stored| stored.failover == before) {
             Some(stored) => Ok(ReplicationConfig::store(txn, Some(&ReplicationConfig { failover: next.clone(), ..stored }))?),
             None => Err(EngineError::Unavailable("the settings changed concurrently".to_owned())),
         });
         stored.await?;
+        if let Some(config) = &next.group {
+            group.reconfigure(config, &self.voter_credentials(config)?);
+        }
         let (membership, witness) = tokio::join!(group.update_membership(), self.update_witness(&next, "", false));
         membership.and(witness).map_err(EngineError::Unavailable)
     }

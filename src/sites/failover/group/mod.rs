@@ -199,7 +199,8 @@ impl Group {
 
     /// Reports whether a voter has the certificate with this `fingerprint`.
     pub fn knows_certificate(&self, fingerprint: &str) -> bool {
-        self.network.directory.lock().all().values().any(|voter| voter.fingerprints.contains(fingerprint))
+        let directory = self.network.directory.lock();
+        directory.all().values().any(|voter| voter.fingerprints.contains(fingerprint) && !directory.config.stolen.contains(&voter.member))
     }
 
     fn detector(&self) -> MutexGuard<'_, Detector> {
