@@ -31,7 +31,7 @@ fn diverged_writes_of_a_replaced_primary_are_reported_exported_and_handed_over()
         a.put_ok("v2/data/app", root, &json!({"data": {"v": n}}));
     }
     put(a, root, "both", "first");
-    assert_eq!(a.call("DELETE", "shared/gone", root, None).unwrap().0, 204);
+    assert!([200, 204].contains(&a.call("DELETE", "shared/gone", root, None).unwrap().0), "200 once the secondary is late");
     a.put_ok("sys/mounts/late", root, &json!({"type": "kv"}));
     a.put_ok("late/x", root, &json!({"v": "x"}));
     a.put_ok("sys/policies/acl/late", root, &json!({"policy": "path \"late/*\" { capabilities = [\"read\"] }"}));

@@ -70,6 +70,7 @@ fn a_rekey_from_the_command_line_replaces_the_root_key_or_warns() {
     let batch = primary.active().put_ok("auth/token/create", &root, &json!({ "type": "batch", "policies": ["default"] }));
     let batch = batch["auth"]["client_token"].as_str().unwrap();
     let rekey = |cluster: &mut Cluster, flags: &[&str]| {
+        let root = cluster.root.clone();
         let run = |args: &[&str]| cluster.active().coffer(&[&["operator", "rekey"], args].concat(), &[("VAULT_TOKEN", &root)]).1;
         run(&[&["-init", "-key-shares=1", "-key-threshold=1"], flags].concat());
         let output = cluster.keys.iter().map(|key| run(&[key])).find(|output| output.contains("Key 1: ")).unwrap();
@@ -85,7 +86,12 @@ fn a_rekey_from_the_command_line_replaces_the_root_key_or_warns() {
     replace_root_key(&mut primary, REKEY);
     assert_eq!(primary.active().get("auth/token/lookup-self", batch).unwrap().0, 403);
     secondary.nodes[0].kill();
-    assert_eq!(rekey(&mut primary, &[]), (true, 3));
+    assert_eq!(rekey(&mut primary, &[]), (false, 4));
+
+    let mut cluster = Cluster::start(folder.path(), "three", 3);
+    let standby = cluster.nodes.iter().position(|node| node.address != cluster.active().address).unwrap();
+    cluster.nodes[standby].kill();
+    assert_eq!(rekey(&mut cluster, &[]), (true, 0));
 }
 
 #[test]

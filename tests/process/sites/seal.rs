@@ -93,7 +93,8 @@ fn a_rekey_names_secondaries_that_still_have_the_previous_keys() {
         done["keys_base64"].as_array().unwrap().iter().map(|key| key.as_str().unwrap().to_owned()).collect()
     };
     let done = rekey(node, root, &first.keys);
-    assert!(done["warnings"].is_null(), "the secondary is connected: {}", done["warnings"]);
+    assert!(!done["warnings"].to_string().contains("second"), "the secondary is connected: {}", done["warnings"]);
+    assert!(done["warnings"].to_string().contains("The root key was kept"), "{}", done["warnings"]);
     let earlier = new_keys(&done);
     assert_eq!(keys_created(node), keys_created(&second.nodes[0]));
 
@@ -143,7 +144,7 @@ fn new_shares_replace_the_old_ones_on_all_nodes_and_the_number_of_encryptions_is
     node.put_ok("sys/rotate", &root, &json!({}));
     node.put_ok("sys/policies/acl/one", &root, &json!({"policy": "path \"a\" { capabilities = [\"read\"] }"}));
     let counted = key_status(node, &root);
-    assert_eq!(counted, (2, 1));
+    assert_eq!(counted, (3, 1), "the rekey has added a key too");
     step_down(&cluster);
     assert_eq!(key_status(cluster.standby(), &root), counted);
 

@@ -71,7 +71,7 @@ fn restore_earlier_state(cluster: &Cluster, file: &str, expected: &[u64]) {
     let active = cluster.active();
     active.put_ok("kv/999999", &cluster.root, &json!({ "number": "later" }));
     assert_eq!(active.call("DELETE", "kv/000000", &cluster.root, None).unwrap().0, 204);
-    assert_eq!(snapshot(active, &cluster.root, &["restore", file], 0), "");
+    assert!(snapshot(active, &cluster.root, &["restore", file], 0).contains("The replaced state was saved"));
     for node in &cluster.nodes {
         wait_until("the node has the restored data", TIMEOUT, || numbers(node, &cluster.root) == expected);
     }
