@@ -46,6 +46,7 @@ static ENDPOINTS: &[Endpoint] = &[
         AsyncHandler(|api, call, _| Box::pin(api.drill(call))),
     )
     .fields(Fields::Typed(&[DRILL]))
+    .rejects_unknown_fields()
     .access(Access::Sudo)
     .writes(WriteScope::Local),
 ];

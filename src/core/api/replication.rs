@@ -246,6 +246,7 @@ static ENDPOINTS: &[Endpoint] = &[
         AsyncHandler(|api, call, _| Box::pin(api.replication.shut_out(call))),
     )
     .fields(COMPROMISED)
+    .rejects_unknown_fields()
     .access(Access::Sudo),
     Endpoint::new(
         "replication/performance/primary/compromised",

@@ -192,6 +192,24 @@ pub fn reject_unknown_fields(known: Fields, captures: &Captures<'_>, sent: &Map<
     Err(EngineError::Invalid(format!("unknown parameters: {}. Nothing was done. This call knows: {there_are}", wrong.join(", "))))
 }
 
+/// Parts of the names of fields that restrict access. Without such a field, an object allows more.
+const RESTRICTIONS: &[&str] = &["bound_", "allowed_", "denied_", "required_", "num_uses", "max_ttl", "secret_id_ttl", "cidr"];
+
+/// Rejects an unknown field whose name differs from that of a restriction by one character. Newer clients send other unknown fields.
+///
+/// # Errors
+/// With both names.
+pub fn reject_misspelt_restrictions(known: Fields, captures: &Captures<'_>, sent: &Map<String, Value>) -> Result<(), EngineError> {
+    for name in sent.keys().filter(|name| matches!(known, Fields::Typed(_)) && !known.knows(name) && !captures.has(name)) {
+        let is_near = |declared: &&str| declared.len().abs_diff(name.len()) <= 1 && strsim::osa_distance(declared, name) == 1;
+        let is_omitted = |declared: &&str| RESTRICTIONS.iter().any(|part| declared.contains(part)) && !sent.contains_key(*declared);
+        if let Some(meant) = known.declared().map(|field| field.name).filter(is_near).find(is_omitted) {
+            return Err(EngineError::Invalid(format!("unknown parameter {name:?}: did you mean {meant:?}? Nothing was done")));
+        }
+    }
+    Ok(())
+}
+
 /// Returns warnings for the client: first unknown fields, then fields that the path overrides.
 pub fn field_warnings(known: Fields, captures: &Captures<'_>, sent: &Map<String, Value>) -> Vec<String> {
     if !matches!(known, Fields::Typed(_)) {
@@ -223,6 +241,22 @@ mod tests {
         static ROUTES: &[Route] = &[Route::new("x/*name", &[Operation::Update], "")];
         let (_, captures) = find_endpoint(ROUTES, Operation::Update, path).unwrap();
         assert_eq!(field_warnings(known, &captures, sent.as_object().unwrap()), expected);
+    }
+
+    #[test]
+    fn only_a_name_that_is_nearly_a_restriction_is_rejected() {
+        const ROLE: Fields =
+            Fields::Typed(&[&[Field::new("token_bound_cidrs", FieldType::List, ""), Field::new("period", FieldType::Duration, "")]]);
+        for (sent, is_accepted) in [
+            (json!({ "token_bound_cidr": "" }), false),
+            (json!({ "token_bound_cirds": "" }), false),
+            (json!({ "token-bound_cidrs": "" }), false),
+            (json!({ "token_bound_cidr": "", "token_bound_cidrs": "" }), true),
+            (json!({ "token_bound_hosts": "", "perio": 1 }), true),
+        ] {
+            let result = reject_misspelt_restrictions(ROLE, &Captures::default(), sent.as_object().unwrap());
+            assert_eq!(result.is_ok(), is_accepted, "{sent}");
+        }
     }
 
     #[test]

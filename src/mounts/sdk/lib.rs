@@ -65,7 +65,7 @@ pub use coffer_types::ExactNumbers;
 pub use endpoint::{EndpointOf, HandlerFuture, HasRoute, RouteError, find_endpoint, ready, routes};
 pub use entity::Entity;
 pub use error::EngineError;
-pub use fields::{Field, FieldType, Fields, field_warnings, reject_unknown_fields};
+pub use fields::{Field, FieldType, Fields, field_warnings, reject_misspelt_restrictions, reject_unknown_fields};
 pub use host::Host;
 pub use listing::PAGE_FIELDS;
 pub use mount::{EngineKind, LoginRules, Mount, MountClass};

@@ -16,7 +16,8 @@ use crate::mounts::{MountBackend, MountTableError, MountedEngine, MountedPlugin}
 use coffer_barrier::{Storage, Txn};
 use coffer_sdk::{
     Access, Backend, Call, Caller, Captures, EngineError, EngineKind, FieldData, LoginRules, Mount, MountClass, Operation, PAGE_FIELDS,
-    Permissions, Request, Route, RouteError, WriteScope, field_warnings, reject_unknown_fields, replace_nulls,
+    Permissions, Request, Route, RouteError, WriteScope, field_warnings, reject_misspelt_restrictions, reject_unknown_fields,
+    replace_nulls,
 };
 use coffer_types::{Namespace, Scope};
 
@@ -103,6 +104,8 @@ impl<'c> RouteTarget<'c> {
     pub fn check_fields(&self, request: &Request) -> Result<(), EngineError> {
         if self.route.writes == WriteScope::Cluster || self.route.rejects_unknown_fields {
             reject_unknown_fields(self.route.fields, &self.captures, &request.data.0)
+        } else if request.operation.is_write() {
+            reject_misspelt_restrictions(self.route.fields, &self.captures, &request.data.0)
         } else {
             Ok(())
         }
