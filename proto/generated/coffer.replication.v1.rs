@@ -334,6 +334,9 @@ pub struct PrimaryCall {
     /// Key of the portable token that must be valid at the primary: the caller's, or the parent of its batch token.
     #[prost(string, optional, tag = "16")]
     pub portable_key: ::core::option::Option<::prost::alloc::string::String>,
+    /// The header with the condition of the write, as `name: value`.
+    #[prost(string, optional, tag = "17")]
+    pub condition: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Nested message and enum types in `PrimaryCall`.
 pub mod primary_call {

@@ -21,11 +21,13 @@ pub struct ApiCall {
     pub may_wrap: bool,
     /// Whether numbers of the response keep their digits, as texts that only `output` can print.
     pub keeps_digits: bool,
+    /// Further headers.
+    pub headers: Vec<(&'static str, String)>,
 }
 
 impl ApiCall {
     fn new(method: &'static str, path: impl Into<String>, body: Option<Value>) -> Self {
-        Self { method, path: path.into(), query: Vec::new(), body, may_wrap: true, keeps_digits: false }
+        Self { method, path: path.into(), query: Vec::new(), body, may_wrap: true, keeps_digits: false, headers: Vec::new() }
     }
     /// Creates a call that reads.
     pub fn get(path: impl Into<String>) -> Self {
@@ -90,6 +92,8 @@ pub struct ApiResponse {
     pub status: u16,
     /// Response body.
     pub body: Vec<u8>,
+    /// The tag of the object, without quotes.
+    pub etag: Option<String>,
 }
 
 impl ApiResponse {

@@ -23,6 +23,7 @@ use super::route::{self, encode_path, encode_query};
 use super::sites::{Site, SiteRequest};
 use super::{socket, tls, token_file};
 use coffer_types::Secret;
+use coffer_types::condition::ETAG;
 use coffer_types::control_group::NEEDS_APPROVAL;
 use coffer_types::http_proxy::proxy_for;
 use coffer_types::point_in_time::{AT_HEADER, AT_WARNING, RETAINED_UNTIL_HEADER};
@@ -308,7 +309,7 @@ impl Client {
         if status >= 400 {
             Err(CallError::Refused { status, head: self.head(&call, &url), body })
         } else {
-            Ok(ApiResponse { status, body })
+            Ok(ApiResponse { status, body, etag: None })
         }
     }
 
@@ -361,7 +362,8 @@ impl Client {
             let sites = response.headers.iter().find(|(name, _)| name == UNCONFIRMED_SITES);
             *self.notices.unconfirmed_sites.lock() = sites.map(|(_, sites)| String::from_utf8_lossy(sites).replace(',', ", "));
         }
-        Ok(ApiResponse { status: response.status, body: response.body })
+        let etag = response.headers.iter().find(|(name, _)| name == ETAG).map(|(_, tag)| String::from_utf8_lossy(tag).replace('"', ""));
+        Ok(ApiResponse { status: response.status, body: response.body, etag })
     }
 
     /// Sends a request and follows one redirect, but never from TLS to plain HTTP.
@@ -483,6 +485,7 @@ impl Client {
             headers.push(("X-Vault-Wrap-TTL".to_owned(), ttl));
         }
         headers.extend(self.connection.headers.iter().cloned());
+        headers.extend(call.headers.iter().map(|(name, value)| ((*name).to_owned(), value.clone())));
         headers
     }
 

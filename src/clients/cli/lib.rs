@@ -14,6 +14,7 @@ mod client;
 mod command;
 mod commands;
 mod complete;
+mod condition_flags;
 mod config;
 mod confirm;
 mod diagnose;

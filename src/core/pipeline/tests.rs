@@ -21,6 +21,7 @@ use coffer_state_machine::{PrimaryState, ReplicationRole, SyncState};
 use coffer_types::{Generation, KeyPrefix, Position, RowKey, Scope, SetId, Timestamp, Ttl, WalIndex};
 
 mod combining;
+mod conditions;
 mod deletion_protection;
 mod fields;
 mod leadership;

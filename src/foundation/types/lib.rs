@@ -6,6 +6,7 @@ mod address;
 mod backoff;
 mod boolean;
 mod cidr;
+pub mod condition;
 pub mod control_group;
 pub mod drill;
 mod exact_numbers;

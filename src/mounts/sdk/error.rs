@@ -37,6 +37,9 @@ pub enum EngineError {
     /// An external task has failed in an outage and has undone its changes. The client may retry; the core does not.
     #[error("{0}")]
     RolledBack(String),
+    /// The object is not in the state that the write expects.
+    #[error("{0}")]
+    FailedCondition(&'static str),
     /// The request would exceed a limit on the number of objects.
     #[error("{0}")]
     TooMany(String),

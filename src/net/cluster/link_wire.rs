@@ -19,6 +19,7 @@ use coffer_shipping::link::{FilteredRecords, FromPrimary, FromSecondary};
 use coffer_shipping::page_hashes::{Differences, FAN_OUT, PageHashes, PartHash};
 use coffer_shipping::{AuditReport, AuditTrial};
 use coffer_state_machine::{DrState, HistoryRange, Op, PageId, decode_dr_state, encode_dr_state};
+use coffer_types::condition::Condition;
 use coffer_types::{Generation, HistoryHash, Position, RowKey, Scope, Secret, SetId, Timestamp, Ttl, WalIndex, release};
 
 /// An error for a message that this version cannot decode.
@@ -319,6 +320,7 @@ pub(super) fn primary_call(call: PrimaryWriteRequest) -> wire::PrimaryCall {
         accessor: call.accessor,
         remote: call.remote,
         wrap_ttl: call.wrap_ttl.map(|ttl| ttl.0),
+        condition: call.condition.as_ref().map(Condition::header).map(|(name, value)| format!("{name}: {value}")),
         confirms: call.offer.confirms,
         proves_primacy: call.offer.proves_primacy,
         approval: call.approval.map(|Approval { operation, mount_accessor, approvers }| wire::Approval {
@@ -332,7 +334,9 @@ pub(super) fn primary_call(call: PrimaryWriteRequest) -> wire::PrimaryCall {
 pub(super) fn read_primary_call(call: wire::PrimaryCall) -> Result<PrimaryWriteRequest, WireError> {
     let wanted = call.operation();
     let found = OPERATIONS.iter().find(|(_, theirs)| *theirs == wanted);
+    let condition = |header: &str| header.split_once(": ").and_then(|(name, value)| Condition::of_header(name, value));
     Ok(PrimaryWriteRequest {
+        condition: call.condition.map(|header| condition(&header).ok_or(WireError("unknown condition"))).transpose()?,
         operation: found.ok_or(WireError("unknown operation"))?.0,
         data: read_json(&call.data)?,
         request_id: call.request_id,
@@ -490,6 +494,7 @@ mod tests {
                 wrap_ttl: Some(Ttl(60)),
                 approval: Some(Approval { operation: "create".into(), mount_accessor: "kv_1".into(), approvers: vec!["b".into()] }),
                 offer: Offer { confirms: true, proves_primacy: false },
+                condition: Some(Condition::Unchanged("a.b".into())),
             };
             assert!(read_primary_call(primary_call(call.clone())).unwrap() == call);
         }

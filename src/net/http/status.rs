@@ -60,6 +60,8 @@ fn engine(error: &EngineError) -> (u16, Vec<String>) {
         EngineError::NotFound(_) => one(404, error),
         EngineError::Unavailable(_) | EngineError::RolledBack(_) | EngineError::PluginDown(_) => one(503, error),
         EngineError::Plugin { status, text, is_listed } => (*status, vec![if *is_listed { listed(text) } else { text.clone() }]),
+        // Vault's clients retry 412.
+        EngineError::FailedCondition(_) => one(409, error),
         EngineError::TooMany(text) => (429, vec![listed(text)]),
         EngineError::AsFailure(text) => (500, vec![listed(text)]),
         EngineError::Barrier(_) | EngineError::Internal(_) => (500, vec![listed("internal error")]),

@@ -66,7 +66,13 @@ impl Net {
 
     async fn pair(self: &Arc<Self>, tokens: &[JoinToken], at: usize, secret: &str, is_dry_run: bool) -> Result<(), String> {
         let voters = tokens.iter().map(|token| (token.id.clone(), token.voter.clone())).collect();
-        let config = GroupConfig { id: "group".to_owned(), founder: tokens[0].id.clone(), timeout: Duration::from_secs(2), voters, stolen: [].into() };
+        let config = GroupConfig {
+            id: "group".to_owned(),
+            founder: tokens[0].id.clone(),
+            timeout: Duration::from_secs(2),
+            voters,
+            stolen: [].into(),
+        };
         configure_witness(Arc::new(Port(self.clone(), "primary")), new_record().server, &config, &tokens[at].id, secret, is_dry_run).await
     }
 

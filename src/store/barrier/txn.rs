@@ -51,6 +51,8 @@ pub struct Txn {
     bytes_written: usize,
     /// Hides local rows.
     is_shared_only: bool,
+    /// Hides revisions.
+    is_uncached: bool,
     is_critical: bool,
     needs_confirmation: bool,
     allows_portable: bool,
@@ -76,6 +78,7 @@ impl Txn {
             written: BTreeMap::new(),
             bytes_written: 0,
             is_shared_only: false,
+            is_uncached: false,
             is_critical: false,
             needs_confirmation: false,
             allows_portable: false,
@@ -106,7 +109,7 @@ impl Txn {
     /// # Errors
     /// If the store cannot be read.
     pub fn revision(&mut self, key: &RowKey) -> Result<Option<Revision>, BarrierError> {
-        if self.written.contains_key(key) {
+        if self.is_uncached || self.written.contains_key(key) {
             return Ok(None);
         }
         Ok(self.stored(key)?.map(|stored| stored.revision))
@@ -328,6 +331,12 @@ impl Txn {
         self.fork_on(self.reader.clone())
     }
 
+    /// As [`Self::fork`]. It has no [revisions](Self::revision), so a handler reads the same rows whatever it has cached.
+    #[must_use]
+    pub fn fork_uncached(&self) -> Self {
+        Self { is_uncached: true, ..self.fork() }
+    }
+
     /// Starts an empty transaction with the same keys on `reader`.
     #[must_use]
     pub fn fork_on(&self, reader: Arc<dyn ReadView>) -> Self {
@@ -398,6 +407,11 @@ impl Txn {
     /// The rows written so far, in order, each with whether it was read too: then another writer of it would cause a conflict.
     pub fn written_rows(&self) -> impl Iterator<Item = (&RowKey, bool)> {
         self.written.keys().map(|key| (key, self.read.contains_key(key)))
+    }
+
+    /// The rows that were read or found absent so far, in order.
+    pub fn read_rows(&self) -> impl Iterator<Item = &RowKey> {
+        self.read.keys()
     }
 
     /// Returns the read view.

@@ -12,6 +12,7 @@ mod auto_failover;
 mod cert;
 mod cli;
 mod completion;
+mod conditions;
 mod crossings;
 mod dashboards;
 mod dev;

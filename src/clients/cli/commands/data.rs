@@ -7,6 +7,7 @@ use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::call_error::CallError;
 use crate::command::{Command, OutputKind};
+use crate::condition_flags::{ETAG, IF_ABSENT, IF_MATCH};
 use crate::config::{Format, is_set};
 use crate::confirm;
 use crate::failure::{Failure, Outcome};
@@ -15,9 +16,9 @@ use crate::output::{json, table, value::go_text};
 use crate::time_flags::AT;
 use coffer_types::Secret;
 
-const FORCE: &[Flag] = &[Flag::switch("force", "Write without any data.").or("f")];
+const FORCE: &[Flag] = &[Flag::switch("force", "Write without any data.").or("f"), IF_MATCH];
 const FORCE_WRITE: &[Flag] =
-    &[Flag::switch("force", "Write without any data, and skip the confirmation before a cluster is wiped.").or("f")];
+    &[Flag::switch("force", "Write without any data, and skip the confirmation before a cluster is wiped.").or("f"), IF_MATCH, IF_ABSENT];
 
 pub const COMMANDS: &[Command] = &[
     Command {
@@ -25,7 +26,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Read a path",
         arguments: "PATH [K=V...]",
         examples: &["read secret/data/app", "read -field=ttl auth/token/lookup-self"],
-        flags: &[AT, SNAPSHOT_ID],
+        flags: &[AT, SNAPSHOT_ID, ETAG],
         prints: OutputKind::Field,
         run: read,
     },
@@ -44,6 +45,7 @@ pub const COMMANDS: &[Command] = &[
         arguments: "PATH [DATA K=V...]",
         examples: &[
             "write auth/userpass/users/bob password=@pass.txt",
+            "write -if-absent auth/userpass/users/ann password=@pass.txt",
             "write -f transit/keys/app",
             "write sys/tools/random/32 format=hex",
             "write sys/replication/performance/secondary/enable dry_run=true token=eyJ...",
@@ -67,7 +69,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Delete the data at a path",
         arguments: "PATH [K=V...]",
         examples: &["delete secret/data/app"],
-        flags: &[],
+        flags: &[IF_MATCH],
         prints: OutputKind::Field,
         run: delete,
     },
@@ -97,6 +99,9 @@ fn read(run: &mut Invocation) -> Outcome {
     let mut call = ApiCall::get(&path).with_digits();
     call.query = run.query_after(1)?;
     let call = call.with_some("read_snapshot_id", run.text("snapshot-id"));
+    if run.is("etag") {
+        return run.print_etag(call);
+    }
     let operation = format!("Error reading {path}");
     let client = run.client()?;
     if run.format == Format::Raw {
@@ -193,7 +198,7 @@ fn data_of(run: &Invocation) -> Result<Value, Failure> {
 }
 
 fn write(run: &mut Invocation) -> Outcome {
-    let call = ApiCall::put(run.path(0), data_of(run)?);
+    let call = run.conditional(ApiCall::put(run.path(0), data_of(run)?))?;
     confirm::before(run, &call)?;
     let operation = format!("Error writing data to {}", call.path);
     match run.run_call(&call, &operation)? {
@@ -204,7 +209,7 @@ fn write(run: &mut Invocation) -> Outcome {
 }
 
 fn patch(run: &mut Invocation) -> Outcome {
-    let call = ApiCall::patch(run.path(0), data_of(run)?);
+    let call = run.conditional(ApiCall::patch(run.path(0), data_of(run)?))?;
     let operation = format!("Error writing data to {}", call.path);
     let response = run.run_call(&call, &operation)?;
     show_written(run, response, &call.path)
@@ -225,7 +230,7 @@ fn delete(run: &mut Invocation) -> Outcome {
     if run.parsed.args.is_empty() {
         return Err(Failure::local("Not enough arguments (expected at least 1, got 0)"));
     }
-    let mut call = ApiCall::delete(run.path(0));
+    let mut call = run.conditional(ApiCall::delete(run.path(0)))?;
     call.query = run.query_after(1)?;
     let operation = format!("Error deleting {}", call.path);
     match run.run_call(&call, &operation)? {

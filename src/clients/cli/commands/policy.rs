@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
+use crate::condition_flags::{IF_ABSENT, IF_MATCH};
 use crate::failure::{Failure, Outcome};
 use crate::input::{read_file, read_text};
 use crate::invocation::{Invocation, keys_of, members_of};
@@ -36,7 +37,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Create or replace a policy",
         arguments: "NAME FILE|-",
         examples: &["policy write dev dev.hcl", "cat dev.hcl | coffer policy write dev -"],
-        flags: &[],
+        flags: &[IF_MATCH, IF_ABSENT],
         prints: OutputKind::Text,
         run: write,
     },
@@ -106,7 +107,8 @@ fn write(run: &mut Invocation) -> Outcome {
         return Err(Failure::local(format!("Error reading policy: {from} is empty")));
     }
     let body = json!({ "policy": text::normalize_newlines(&rules) });
-    run.run_action(&ApiCall::put(format!("sys/policies/acl/{name}"), body), "Error uploading policy")?;
+    let call = run.conditional(ApiCall::put(format!("sys/policies/acl/{name}"), body))?;
+    run.run_action(&call, "Error uploading policy")?;
     run.print_message(&format!("Success! Uploaded policy: {name}"));
     Ok(0)
 }

@@ -8,7 +8,7 @@ use crate::base::{CommitError, Footprint, RequestError, Response, WriteError};
 use crate::mounts::MountedPlugin;
 use crate::pipeline::prepare::{AuditTrail, Authorization, AuthorizedRequest, Leadership, RequestContext, RequestOrigin};
 use crate::pipeline::remote::{reply_in, response_for_secondary};
-use crate::pipeline::stages::{Attempt, record_handler};
+use crate::pipeline::stages::{Attempt, check_plugin_condition, record_handler};
 use coffer_plugin::{CallGuard, PluginReply, PluginRequest};
 use coffer_sdk::{EngineError, Operation};
 use coffer_types::{KeyPrefix, Scope};
@@ -38,7 +38,9 @@ impl Pipeline {
                 EngineError::invalid("mounts of external plugins cannot be read from a loaded snapshot or at an earlier time").into()
             );
         }
-        let message = self.preparer.plugin_request(ctx, identified.routed.target()?, &identified.identity.caller);
+        let target = identified.routed.target()?;
+        check_plugin_condition(ctx.request, target.mounted.row.config.list("passthrough_request_headers"))?;
+        let message = self.preparer.plugin_request(ctx, target, &identified.identity.caller);
         let (operation, rejection) = match ctx.request.operation {
             Operation::Update => match instance.exists(&message).await? {
                 Ok(exists) => (if exists == Some(false) { Operation::Create } else { Operation::Update }, None),

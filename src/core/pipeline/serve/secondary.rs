@@ -13,6 +13,7 @@ use crate::pipeline::remote::{PrimaryCall as _, ReceivedCall, run_lease_operatio
 use crate::pipeline::stages::Stages;
 use crate::set::{Offer, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_sdk::{Caller, ClientConnection, EngineError, FieldData, Request};
+use coffer_types::condition::Condition;
 use coffer_types::{ApiPath, RequestId, Scope, WalIndex};
 
 fn approximate_size(value: &Value) -> usize {
@@ -104,6 +105,7 @@ impl Pipeline {
         let (call, durability) = message.split_durability();
         let caller = call.caller();
         let path = ApiPath::parse(&call.path).map_err(|_| EngineError::invalid("invalid path"))?;
+        let headers = durability.map(|level| (DURABILITY_HEADER, level)).into_iter().chain(call.condition.as_ref().map(Condition::header));
         let request = Request {
             id: RequestId::new(call.request_id),
             operation: call.operation,
@@ -113,7 +115,7 @@ impl Pipeline {
             data: FieldData(call.data),
             token: None,
             wrap_ttl: call.wrap_ttl,
-            headers: durability.into_iter().map(|level| (DURABILITY_HEADER.to_owned(), vec![level])).collect(),
+            headers: headers.map(|(name, value)| (name.to_owned(), vec![value])).collect(),
             connection: ClientConnection { remote: call.remote.parse().ok(), ..ClientConnection::default() },
             upload: None,
             snapshot: None,

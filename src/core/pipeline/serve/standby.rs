@@ -13,6 +13,7 @@ use crate::api::StandbyReads;
 use crate::base::{Footprint, NodeState, RequestError, Response};
 use crate::pipeline::prepare::{AuditTrail, Authorization, Leadership, RequestContext, RequestOrigin, RouteTarget, TargetHandler};
 use crate::pipeline::remote::CONSISTENCY_HEADER;
+use crate::pipeline::stages::{condition_of, wants_etag};
 use coffer_pool::holding_slot;
 use coffer_sdk::{MountClass, Operation, ReadScope, Request, WriteScope};
 
@@ -94,6 +95,7 @@ impl Pipeline {
 /// Reports whether a standby may run a request to this endpoint.
 fn may_run(request: &Request, target: &RouteTarget<'_>) -> bool {
     let has_own_rules = request.reads_past() || request.upload.is_some() || request.operation == Operation::Help;
+    let is_conditional = wants_etag(request) || !matches!(condition_of(request), Ok(None));
     let is_wrapped = request.wrap_ttl.is_some_and(|ttl| ttl.0 > 0);
     let only_reads = match (&target.handler, target.route.writes) {
         (TargetHandler::Engine(..), WriteScope::Nothing) => target.login().is_none(),
@@ -102,5 +104,6 @@ fn may_run(request: &Request, target: &RouteTarget<'_>) -> bool {
         (TargetHandler::System(_), WriteScope::Nothing) => target.route.reads >= ReadScope::StoredRows,
         _ => false,
     };
-    only_reads && target.mounted.plugin.is_none() && !has_own_rules && !is_wrapped && !request.headers.contains_key(CONSISTENCY_HEADER)
+    let needs_active = has_own_rules || is_conditional || is_wrapped || request.headers.contains_key(CONSISTENCY_HEADER);
+    only_reads && target.mounted.plugin.is_none() && !needs_active
 }

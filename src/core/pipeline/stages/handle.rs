@@ -57,7 +57,7 @@ impl Handlers {
         self.run(target, &call, txn).await.map(select_page)
     }
 
-    async fn run(&self, target: &RouteTarget<'_>, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+    pub(super) async fn run(&self, target: &RouteTarget<'_>, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
         let mount = &target.mounted.mount;
         let began = Instant::now();
         let reply = match &target.handler {

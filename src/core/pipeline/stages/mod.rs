@@ -2,6 +2,7 @@
 //!
 //! | Stage | File | Task |
 //! | --- | --- | --- |
+//! | condition | `condition.rs` | checks `If-Match` or `If-None-Match` |
 //! | handle | `handle.rs` | runs the handler of the endpoint; for a login, within its lockout (`login/handle.rs`) |
 //! | next step | `next_step.rs` | decides whether the request is committed here |
 //! | login | `login/mod.rs` | creates the token of a login |
@@ -17,6 +18,7 @@
 
 mod commit;
 mod complete;
+mod condition;
 mod control_group;
 mod events;
 mod external_task;
@@ -37,6 +39,7 @@ mod wrap;
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
+pub use condition::{check_plugin_condition, condition_of, wants_etag};
 pub use control_group::CONTROL_GROUP_REQUESTS;
 pub use events::EventPublisher;
 pub use handle::Handlers;
@@ -59,6 +62,7 @@ use crate::mounts::MountTable;
 use crate::set::SyncGate;
 use coffer_barrier::Txn;
 use coffer_sdk::{EngineError, Reply, VersionChange};
+use coffer_types::condition::ETAG;
 use complete::{Completed, Completion};
 use next_step::Step;
 use wrap::WrapRequest;
@@ -90,7 +94,14 @@ impl Stages {
         mut txn: Txn,
         row_lock: &mut RowLockGuard,
     ) -> Result<Attempt<Response>, RequestError> {
-        if self.must_run_on_primary(request) {
+        let runs_on_primary = self.must_run_on_primary(request);
+        // Until the upgrade is finished, the primary may ignore a condition.
+        if let Some(condition) = condition_of(request.ctx.request)?
+            && !(runs_on_primary && self.context.is_upgraded()?)
+        {
+            Box::pin(self.check_condition(request, &condition, &mut txn)).await.inspect_err(|_| row_lock.release())?;
+        }
+        if runs_on_primary {
             // The token's use is counted in a transaction of its own: release the locks first, to avoid a deadlock.
             row_lock.release();
             return Box::pin(self.run_on_primary(request)).await.map(Attempt::Done);
@@ -99,7 +110,7 @@ impl Stages {
         let request = &*request;
 
         let written_before = txn.bytes_written();
-        let reply = if request.target.is_login() {
+        let mut reply = if request.target.is_login() {
             match Box::pin(self.handle_login(request, &mut txn, row_lock)).await? {
                 Continue(reply) => reply,
                 Break(attempt) => return Ok(attempt),
@@ -108,6 +119,10 @@ impl Stages {
             // A rejection waits for a quorum round. Other writers of its rows need not.
             self.handlers.handle(request, &mut txn).await.inspect_err(|_| row_lock.release())?
         };
+
+        if wants_etag(request.ctx.request) {
+            reply.headers.extend(Box::pin(self.etag(request, &mut txn)).await.map(|tag| (ETAG, tag)));
+        }
 
         if txn.bytes_written() == written_before && Freshness::may_lack_removal_target(request, &txn) {
             // Other writers of its rows need not wait for the primary.

@@ -4,6 +4,7 @@ use std::error::Error;
 
 use super::Stages;
 use super::complete::Completion;
+use super::condition::condition_of;
 use super::retries::Attempt;
 use super::undo_job::starts_undo_job;
 use super::wrap::WrapRequest;
@@ -109,6 +110,7 @@ impl Stages {
             return Err(EngineError::Unavailable("this cluster is a secondary itself".to_owned()).into());
         }
         let mut message = PrimaryWriteRequest::of(ctx.request, &identity.caller).with_durability(requested_durability(ctx.request)?);
+        message.condition = condition_of(ctx.request)?.filter(|_| request.target.mounted.plugin.is_none());
         message.approval = ctx.approvals.approval().cloned();
         // The primary has checked the token when it committed this use. The last use has revoked it since.
         if request.has_limited_token() && ctx.approvals.resumed().is_none() {

@@ -20,7 +20,7 @@ fn removing_operations(route: &Route) -> impl Iterator<Item = Operation> {
 }
 
 /// Returns a core with all engines at their names, and with the role `x1` of AppRole.
-async fn with_all_engines() -> TestCore {
+pub(super) async fn with_all_engines() -> TestCore {
     let test = TestCore::new(&BUILT_IN).await;
     for kind in BUILT_IN.iter().filter(|kind| kind.name != "cubbyhole") {
         let table = if kind.class == MountClass::Auth { "auth" } else { "mounts" };

@@ -103,7 +103,8 @@ impl Supervisor {
         let voters = self.collect_voters(&before).await?;
         let stolen = Exposure::read(&mut self.performance.site.begin()?)?.unwrap_or_default().sites;
         // A closed group is left by a call that turned automatic failover off, and was interrupted.
-        let config = if group.state().is_closed { None } else { before.group.clone().map(|config| GroupConfig { voters, stolen, ..config }) };
+        let config =
+            if group.state().is_closed { None } else { before.group.clone().map(|config| GroupConfig { voters, stolen, ..config }) };
         let next = FailoverSettings { group: config, set: self.widest_set(), ..before.clone() };
         let stored = self.ctx.write(|txn| match ReplicationConfig::read(txn)?.filter(|stored| stored.failover == before) {
             Some(stored) => Ok(ReplicationConfig::store(txn, Some(&ReplicationConfig { failover: next.clone(), ..stored }))?),

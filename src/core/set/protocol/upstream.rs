@@ -22,6 +22,7 @@ use coffer_raft::Member;
 use coffer_rules::{Delegation, Durability};
 use coffer_sdk::{ByteStream, Caller, Operation, Request, StreamedBody};
 use coffer_shipping::AuditTrialResult;
+use coffer_types::condition::Condition;
 use coffer_types::limits::TOKEN_BYTES_MAX;
 use coffer_types::release::Release;
 use coffer_types::{Accessor, NamespaceId, Position, Timestamp, Ttl, WalIndex};
@@ -112,6 +113,8 @@ pub struct PrimaryWriteRequest {
     pub approval: Option<Approval>,
     /// The checks that the primary may leave to the secondary.
     pub offer: Offer,
+    /// The condition of the write.
+    pub condition: Option<Condition>,
 }
 
 impl PrimaryWriteRequest {
@@ -133,6 +136,7 @@ impl PrimaryWriteRequest {
             wrap_ttl: request.wrap_ttl,
             approval: None,
             offer: Offer::default(),
+            condition: None,
         }
     }
 
@@ -188,6 +192,7 @@ impl PrimaryWriteRequest {
             wrap_ttl: None,
             approval: None,
             offer: Offer::default(),
+            condition: None,
         }
     }
 }

@@ -487,6 +487,7 @@ fn a_write() -> PrimaryWriteRequest {
         display_name: String::new(),
         entity_id: String::new(),
         entity_epoch: None,
+        condition: None,
         portable_key: None,
         accessor: String::new(),
         remote: String::new(),
