@@ -6,8 +6,9 @@ use std::borrow::Cow;
 use maud::html;
 use serde_json::{Map, Value};
 
-use super::browser::in_path;
+use super::browser::{FormData, in_path};
 use super::call::ApiCall;
+use super::conflict;
 use super::input::{self, Input};
 use super::page_context::{NavSection, PageContext, Screen, ScreenError, ScreenOutcome, data_of, texts};
 use super::parts::{self, StatusStyle};
@@ -106,7 +107,10 @@ impl ActionForm {
     }
 
     fn screen(&self, ctx: &PageContext<'_>, errors: &[String]) -> Screen {
-        let sent = ctx.is_sent().then_some(&ctx.form);
+        self.screen_with(ctx.is_sent().then_some(&ctx.form), errors)
+    }
+
+    fn screen_with(&self, sent: Option<&FormData>, errors: &[String]) -> Screen {
         let body = html! {
             section.card.form {
                 @if !self.about.is_empty() { p.lead { (self.about) } }
@@ -207,7 +211,7 @@ impl ActionForm {
         if !ctx.is_sent() && !starts_with_preview {
             return Ok(self.screen(ctx, &[]).into());
         }
-        let (values, data) = match input::read(&self.inputs, &ctx.form) {
+        let (values, mut data) = match input::read(&self.inputs, &ctx.form) {
             Ok(read) => read,
             Err(input_errors) => return Ok(self.screen(ctx, &input_errors).into()),
         };
@@ -215,7 +219,8 @@ impl ActionForm {
             return Ok(self.screen(ctx, &["Nothing was changed: the confirmation text doesn't match".to_owned()]).into());
         }
         let Some(path) = fill(&self.pattern, &values) else { return Err(ScreenError::NotFound) };
-        let mut call = self.call(format!("{}{path}", self.base), data);
+        data.remove(conflict::TAG);
+        let mut call = self.call(format!("{}{path}", self.base), data).only_if(conflict::condition(&ctx.form));
         if self.has_preview && !ctx.form.has("~sure") {
             call.data.insert("dry_run".to_owned(), true.into());
             return match ctx.call_api(&call).await {
@@ -226,6 +231,10 @@ impl ActionForm {
         let next = fill(self.then, &values).filter(|next| !next.is_empty()).map(|next| in_path(&format!("{next}/")));
         match ctx.call_api(&call).await {
             Ok(response) => Ok(self.result(ctx, call, response, next)),
+            Err(api_error) if api_error.is_conflict() && call.condition.is_some() => {
+                let (errors, form) = conflict::resolve(&self.inputs, &ctx.form);
+                Ok(self.screen_with(Some(&form), &errors).into())
+            }
             Err(api_error) => Ok(self.screen(ctx, &[api_error.text_with_path()]).into()),
         }
     }

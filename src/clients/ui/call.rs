@@ -4,6 +4,7 @@ use percent_encoding::percent_encode_byte;
 use serde_json::{Map, Value};
 
 use super::browser::{self, in_query};
+use coffer_types::condition::Condition;
 
 /// Call of the API.
 #[derive(Clone, Default, PartialEq)]
@@ -24,6 +25,8 @@ pub struct ApiCall {
     pub namespace: Option<String>,
     /// Reason for approvers. Without one, a call that needs approval is denied: opening a page must not create requests.
     pub reason: Option<String>,
+    /// Condition of a write.
+    pub condition: Option<Condition>,
 }
 
 /// Error response of the API.
@@ -43,6 +46,10 @@ impl ApiError {
     /// Creates an error of the web interface itself.
     pub fn because(text: impl Into<String>) -> Self {
         Self { status: 400, errors: vec![text.into()], ..Self::default() }
+    }
+    /// Reports whether the condition of a write has failed.
+    pub fn is_conflict(&self) -> bool {
+        self.status == 409
     }
     /// Returns all error texts as one.
     pub fn text(&self) -> String {
@@ -103,6 +110,11 @@ impl ApiCall {
             self.query.push((name.to_owned(), value));
         }
         self
+    }
+    /// Sets the condition of a write.
+    #[must_use]
+    pub fn only_if(self, condition: Option<Condition>) -> Self {
+        Self { condition, ..self }
     }
     /// Omits the values of these fields from commands.
     #[must_use]

@@ -19,6 +19,7 @@ mod action_form;
 mod assets;
 mod browser;
 mod call;
+mod conflict;
 mod frame;
 mod input;
 mod namespace;

@@ -6,12 +6,13 @@ use std::sync::OnceLock;
 use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 
-use super::browser::{FormData, Request};
+use super::browser::{FormData, Request, Response};
 use super::call::{ApiCall, ApiError};
 pub use super::screen::{NavSection, Screen, ScreenError, ScreenOutcome};
 use super::session::Session;
 use super::{Node, Ui};
 use coffer_health::Report;
+use coffer_types::condition::Condition;
 use coffer_types::control_group::{NEEDS_APPROVAL, NO_DEFER_HEADER, REASON_HEADER};
 use coffer_types::{Secret, is_in_namespaces, sudo};
 
@@ -113,6 +114,7 @@ impl PageContext<'_> {
             Some(reason) => (REASON_HEADER.to_owned(), reason.clone().into_bytes()),
             None => (NO_DEFER_HEADER.to_owned(), b"true".to_vec()),
         });
+        headers.extend(call.condition.as_ref().map(Condition::header).map(|(name, value)| (name.to_owned(), value.into_bytes())));
         let body = if call.data.is_empty() { Vec::new() } else { Value::Object(call.data.clone()).to_string().into_bytes() };
         if call.method == "PATCH" {
             headers.push(("content-type".to_owned(), b"application/merge-patch+json".to_vec()));
@@ -133,7 +135,10 @@ impl PageContext<'_> {
     /// # Errors
     /// If the API returns an error.
     pub async fn call_with_token(&self, call: &ApiCall, token: Option<&Secret<String>>) -> Result<Value, ApiError> {
-        let response = self.node.call(self.request_with(call, token)).await;
+        self.body_of(call, &self.node.call(self.request_with(call, token)).await)
+    }
+
+    pub(super) fn body_of(&self, call: &ApiCall, response: &Response) -> Result<Value, ApiError> {
         let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
         if response.status < 300 {
             return Ok(body);

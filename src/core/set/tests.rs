@@ -475,7 +475,7 @@ async fn a_dry_run_of_an_activation_names_what_would_be_wiped_and_leaves_the_tok
     assert_eq!((&told["secrets_engines"], &told["auth_methods"], &told["has_data"]), (&json!(0), &json!(0), &json!(false)));
     assert_eq!((&told["check_cluster_port"], &told["check_clock"]), (&json!("ok: https://primary:8201"), &json!("ok: 0 s apart")));
     assert!(told["check_token"].as_str().unwrap().starts_with("ok: good until 2026-01-01T00:30:00"), "{told:#}");
-    assert!(notice.contains("wipes all that this cluster holds: 0 secrets engines"), "{notice}");
+    assert!(notice.contains("wipes all that this cluster holds: its secrets engines (0)"), "{notice}");
 
     // A wrong set, a wrong clock and an invalid token have their own error texts.
     other.node.clock.advance(7200);

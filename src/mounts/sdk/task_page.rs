@@ -204,12 +204,14 @@ pub struct TaskCall {
     pub extra: &'static [(&'static str, &'static str)],
     /// Field of the form without which the call is skipped.
     pub requires: &'static str,
+    /// Whether the call is skipped if its object exists.
+    pub keeps_existing: bool,
 }
 
 impl TaskCall {
     /// Creates a call with the fields of the form.
     pub const fn new(operation: Operation, path: &'static str) -> Self {
-        Self { operation, path, body: &[], extra: &[], requires: "" }
+        Self { operation, path, body: &[], extra: &[], requires: "", keeps_existing: false }
     }
 }
 

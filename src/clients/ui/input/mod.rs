@@ -129,6 +129,12 @@ impl Input {
         self
     }
 
+    /// Fixes the value of a field that names the object of its form.
+    #[must_use]
+    pub fn fixed(self) -> Self {
+        Self { kind: InputKind::Hidden, ..self }
+    }
+
     /// Creates an input from a field schema.
     pub fn of_field(field: &Field) -> Self {
         let has = |words: &[&str]| words.iter().any(|word| field.name.contains(word));

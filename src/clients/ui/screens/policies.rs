@@ -5,9 +5,11 @@ use serde_json::json;
 
 use super::{mounts, permissions, policy_hints};
 use crate::action_form::at;
-use crate::call::ApiCall;
-use crate::page_context::{NavSection, PageContext, Screen, ScreenError, ScreenOutcome};
+use crate::call::{ApiCall, ApiError};
+use crate::conflict;
+use crate::page_context::{NavSection, PageContext, Screen, ScreenError, ScreenOutcome, texts};
 use crate::parts::{self, Icon, StatusStyle, icon};
+use coffer_types::condition::Condition;
 
 const EXAMPLE: &str = r#"# Secrets of a team: reading, listing and writing.
 path "secret/data/team/*" {
@@ -46,16 +48,16 @@ pub async fn show(ctx: &PageContext<'_>, name: &str) -> Result<ScreenOutcome, Sc
     Ok(Screen::new(NavSection::Policies, "Policies", body).actions(actions).call(call).into())
 }
 
-async fn save(ctx: &PageContext<'_>, name: &str) -> Result<ScreenOutcome, String> {
-    let text = ctx.form.text("policy");
-    match ctx.call_api(&ApiCall::write(path_of(name), json!({ "policy": text }))).await {
-        Ok(_) => Ok(ScreenOutcome::Redirect {
-            to: at(&format!("policies/{}", name.to_lowercase())),
-            message: "Saved.".to_owned(),
-            cookies: Vec::new(),
-        }),
-        Err(api_error) => Err(api_error.text()),
-    }
+async fn save(ctx: &PageContext<'_>, name: &str, condition: Option<Condition>) -> Result<ScreenOutcome, ApiError> {
+    let call = ApiCall::write(path_of(name), json!({ "policy": ctx.form.text("policy") })).only_if(condition);
+    let warnings = texts(&ctx.call_api(&call).await?["warnings"]);
+    let message = ["Saved.".to_owned()].into_iter().chain(warnings).collect::<Vec<_>>().join(" ");
+    Ok(ScreenOutcome::Redirect { to: at(&format!("policies/{}", name.to_lowercase())), message, cookies: Vec::new() })
+}
+
+async fn delete(ctx: &PageContext<'_>, name: &str) -> Result<ScreenOutcome, ApiError> {
+    ctx.call_api(&ApiCall::delete(path_of(name)).only_if(conflict::condition(&ctx.form))).await?;
+    Ok(ScreenOutcome::Redirect { to: "/ui/policies/".to_owned(), message: format!("The policy {name} is deleted."), cookies: Vec::new() })
 }
 
 fn editor(text: &str) -> maud::Html {
@@ -74,9 +76,10 @@ async fn new(ctx: &PageContext<'_>) -> ScreenOutcome {
     if ctx.is_sent() && name.is_empty() {
         error = Some("the policy needs a name".to_owned());
     } else if ctx.is_sent() {
-        match save(ctx, name).await {
+        match save(ctx, name, Some(Condition::Absent)).await {
             Ok(shown) => return shown,
-            Err(text) => error = Some(text),
+            Err(api_error) if api_error.is_conflict() => error = Some(conflict::EXISTS.to_owned()),
+            Err(api_error) => error = Some(api_error.text()),
         }
     }
     let body = html! {
@@ -97,32 +100,23 @@ async fn one(ctx: &PageContext<'_>, name: &str) -> Result<ScreenOutcome, ScreenE
     let path = path_of(name);
     let mut error = None;
     if ctx.is_sent() {
-        if ctx.form.has("delete") {
-            match ctx.call_api(&ApiCall::delete(&path)).await {
-                Ok(_) => {
-                    return Ok(ScreenOutcome::Redirect {
-                        to: "/ui/policies/".to_owned(),
-                        message: format!("The policy {name} is deleted."),
-                        cookies: Vec::new(),
-                    });
-                }
-                Err(api_error) => error = Some(api_error.text()),
-            }
-        } else {
-            match save(ctx, name).await {
-                Ok(shown) => return Ok(shown),
-                Err(text) => error = Some(text),
-            }
+        let sent = if ctx.form.has("delete") { delete(ctx, name).await } else { save(ctx, name, conflict::condition(&ctx.form)).await };
+        match sent {
+            Ok(shown) => return Ok(shown),
+            Err(api_error) => error = Some(api_error),
         }
     }
-    let (data, rights) = (ctx.data(&path).await?, ctx.rights(&[&path]).await);
+    let has_conflict = error.as_ref().is_some_and(ApiError::is_conflict);
+    let (present, rights) = (ctx.tagged(&ApiCall::read(&path)).await, ctx.rights(&[&path]).await);
+    let data = if has_conflict { present.data.clone().unwrap_or_default() } else { present.data.clone()? };
     let stored = data.get("policy").and_then(serde_json::Value::as_str).unwrap_or_default();
     let text = if ctx.is_sent() && ctx.form.has("policy") { ctx.form.text("policy") } else { stored };
     let hints = policy_hints::unreachable(text, &mounts::all(ctx, false).await.unwrap_or_default());
     let may_write = rights.may_write(&path) && name != "root";
     let may_delete = rights.may("delete", &path) && !["root", "default"].contains(&name);
     let body = html! {
-        @if let Some(error) = &error { (parts::notice(StatusStyle::Bad, html! { strong { "Nothing was changed: " } (error) })) }
+        @if has_conflict { (present.notice(html! { pre.text tabindex="0" { "\n" (stored) } })) }
+        @else if let Some(error) = &error { (parts::notice(StatusStyle::Bad, html! { strong { "Nothing was changed: " } (error.text()) })) }
         @if !hints.is_empty() {
             (parts::notice(StatusStyle::Busy, html! {
                 strong { "Some rules can never match." } " The data of a KV version 2 engine is below data/, its names are below metadata/."
@@ -131,10 +125,10 @@ async fn one(ctx: &PageContext<'_>, name: &str) -> Result<ScreenOutcome, ScreenE
         }
         @if name == "root" { (parts::notice(StatusStyle::Plain, html! { "This policy allows everything. It has no rules and cannot be changed." })) }
         @else if may_write {
-            section.card.form.wide { form method="post" { (editor(text)) div.actions { button.button.main type="submit" { "Save" } } } }
+            section.card.form.wide { form method="post" { (present.field(ctx, has_conflict)) (editor(text)) div.actions { button.button.main type="submit" { "Save" } } } }
         } @else { section.card { pre.text tabindex="0" { "\n" (stored) } } }
         @if may_delete {
-            form.below method="post" { button.button.danger type="submit" name="delete" value="yes" data-sure=(format!("Tokens with the policy {name} lose its permissions. Delete the policy?")) { "Delete this policy" } }
+            form.below method="post" { (present.field(ctx, has_conflict)) button.button.danger type="submit" name="delete" value="yes" data-sure=(format!("Tokens with the policy {name} lose its permissions. Delete the policy?")) { "Delete this policy" } }
         }
     };
     let way = ("Policies", "/ui/policies/");

@@ -109,7 +109,7 @@ impl Activation {
             return Ok(reply(data).warn(format!("{cost}.")));
         }
         let cost = format!(
-            "{cost}: {} secrets engines, {} auth methods, and with them all policies, users, tokens and leases.",
+            "{cost}: its secrets engines ({}) and auth methods ({}), and with them all policies, users, tokens and leases.",
             held["secrets_engines"], held["auth_methods"]
         );
         data.extend(held);

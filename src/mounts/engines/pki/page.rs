@@ -30,12 +30,14 @@ const URLS: TaskCall = TaskCall {
         ("crl_distribution_points", "{leader_address}/v1/{namespace}{mount}/crl"),
         ("ocsp_servers", "{leader_address}/v1/{namespace}{mount}/ocsp"),
     ],
+    keeps_existing: true,
     ..TaskCall::new(Update, "config/urls")
 };
 /// Creates a first role, so that certificates can be issued at once.
 const FIRST_ROLE: TaskCall = TaskCall {
     body: &[("allowed_domains", "{allowed_domains}"), ("allow_subdomains", "true"), ("allow_bare_domains", "true"), ("max_ttl", "2160h")],
     requires: "allowed_domains",
+    keeps_existing: true,
     ..TaskCall::new(Update, "roles/default")
 };
 const FIRST_DOMAINS: TaskInput = TaskInput::new("allowed_domains", "Domains", Lines)

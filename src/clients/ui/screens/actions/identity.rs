@@ -5,6 +5,7 @@ use serde_json::{Map, Value};
 use super::{choices, post};
 use crate::action_form::{ActionForm, at, fill};
 use crate::call::ApiCall;
+use crate::conflict;
 use crate::input::{self, Input, InputKind};
 use crate::page_context::{NavSection, PageContext};
 
@@ -183,13 +184,20 @@ pub async fn find(id: &str, ctx: &PageContext<'_>) -> Option<ActionForm> {
     let form = |title: &str, button, inputs| post(NavSection::Access, title, "identity/", button, (&page, &back), inputs);
     let act = match what {
         "create" => {
-            let new = object.create_path.contains(':').then(|| Input::new("name", "Name", InputKind::Line).in_path());
-            let inputs = new.into_iter().chain(declared(ctx, object.create_path, &Map::new()).await).collect();
-            form(&format!("Create {}", object.with_article), "Create", inputs).at(object.create_path)
+            // Only a path with the name can check that the name is free.
+            let by_name = ["entity", "group"].contains(&object.name).then(|| format!("{}/name/:name", object.name));
+            let pattern = by_name.unwrap_or_else(|| object.create_path.to_owned());
+            let mut inputs = declared(ctx, object.create_path, &Map::new()).await;
+            if pattern.contains(':') {
+                inputs.retain(|input| input.name != "name");
+                inputs.splice(..0, [Input::new("name", "Name", InputKind::Line).in_path(), conflict::input(conflict::ABSENT)]);
+            }
+            ActionForm { pattern: pattern.into(), ..form(&format!("Create {}", object.with_article), "Create", inputs) }
         }
         "change" => {
-            let stored = ctx.data(&format!("identity/{}", fill(object.path, &known)?)).await.unwrap_or_default();
-            let inputs = hidden.chain(declared(ctx, object.path, &stored).await).collect();
+            let stored = ctx.tagged(&ApiCall::read(format!("identity/{}", fill(object.path, &known)?))).await;
+            let tag = stored.input();
+            let inputs = hidden.chain([tag]).chain(declared(ctx, object.path, &stored.data.unwrap_or_default()).await).collect();
             form(&format!("Change {}", object.with_article), "Save", inputs).at(object.path)
         }
         "delete" => {

@@ -70,6 +70,9 @@ impl ActionForm {
     }
     pub fn deletes(mut self, confirm: &str) -> Self {
         (self.method, self.is_danger, self.confirm) = ("DELETE", true, Some(confirm.to_owned()));
+        // The form deletes the object that was confirmed.
+        self.inputs =
+            self.inputs.into_iter().map(|input| if input.is_in_path && !confirm.is_empty() { input.fixed() } else { input }).collect();
         self
     }
 }
@@ -104,7 +107,7 @@ pub async fn find(id: &str, ctx: &PageContext<'_>) -> Option<ActionForm> {
             },
         },
     };
-    for input in act.inputs.iter_mut().filter(|input| !input.is_stored) {
+    for input in act.inputs.iter_mut().filter(|input| !input.is_stored && input.name != crate::conflict::TAG) {
         if let Some(known) = ctx.query.get(&input.name) {
             known.clone_into(&mut input.value);
         }

@@ -122,7 +122,7 @@ pub async fn find(what: &str, is_auth: bool, ctx: &PageContext<'_>) -> Option<Ac
             };
             let visibility = choices(&[("", "hidden"), ("unauth", "to anyone"), ("hidden", "hidden from everybody")]);
             let inputs = vec![
-                path.stored(name.clone()),
+                path.stored(name.clone()).fixed(),
                 input("description", "Description", Line),
                 input("default_lease_ttl", "Default lease TTL", Duration).help("In seconds, or a duration such as 12h."),
                 input("max_lease_ttl", "Maximum lease TTL", Duration),
@@ -138,7 +138,7 @@ pub async fn find(what: &str, is_auth: bool, ctx: &PageContext<'_>) -> Option<Ac
             .about(if is_auth {
                 "Revokes all tokens that it issued, and deletes its users and roles."
             } else {
-                "Deletes all of its data and revokes all of its leases. This cannot be undone."
+                "Deletes all of its data and revokes all of its leases. Only a history or a backup brings the data back."
             })
             .done(&format!("The {one} {{path}}/ is disabled."))
             .deletes(&name),

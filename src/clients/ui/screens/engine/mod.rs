@@ -13,6 +13,7 @@ use super::tasks;
 use crate::action_form::{ActionForm, fill, imperative};
 use crate::browser::url;
 use crate::call::{ApiCall, ApiError};
+use crate::conflict::{self, Tagged};
 use crate::input::{self, Input, InputKind};
 use crate::page_context::{NavSection, PageContext, PathCapabilities, Screen, ScreenError, ScreenOutcome};
 use crate::parts::{self, Icon, StatusStyle, icon};
@@ -151,7 +152,7 @@ impl EnginePath<'_> {
             section.card {
                 div.heading {
                     h2 { (input::label(&at.replace('/', " "))) }
-                    @if let Some(new) = new { div.actions { (parts::main_button(&self.link(new, &Vec::new(), at), "New")) } }
+                    @if let Some(new) = new { div.actions { (parts::main_button(&format!("{}&new", self.link(new, &Vec::new(), at)), "New")) } }
                 }
                 @if names.is_empty() { p.faint { "No entries yet." } }
                 ul.names {
@@ -211,14 +212,20 @@ impl EnginePath<'_> {
         });
         let (route, fields, operation) = line.ok_or(ScreenError::NotFound)?;
         let captures: Captures = names(pattern).filter_map(|name| Some((name.to_owned(), ctx.query.get(name)?.to_owned()))).collect();
-        let captured = names(pattern)
-            .map(|name| Input::new(name.to_owned(), input::label(name), InputKind::Line).value(ctx.query.text(name)).in_path());
-        let stored = match fill(pattern, &captures) {
-            Some(path) if operation == Operation::Update && !ctx.is_sent() && self.table.reads(pattern) => {
-                ctx.data(&self.api(&path)).await.unwrap_or_default()
+        let is_delete = operation == Operation::Delete;
+        let has_object = matches!(operation, Operation::Update | Operation::Patch) && self.table.reads(pattern);
+        let (stored, tag) = match fill(pattern, &captures) {
+            _ if has_object && ctx.query.has("new") => (Map::new(), conflict::ABSENT.to_owned()),
+            Some(path) if has_object => {
+                let Tagged { data, tag } = ctx.tagged(&ApiCall::read(self.api(&path))).await;
+                (data.unwrap_or_default(), tag)
             }
-            _ => Map::new(),
+            _ => Default::default(),
         };
+        let captured = names(pattern).map(|name| {
+            let input = Input::new(name.to_owned(), input::label(name), InputKind::Line).value(ctx.query.text(name)).in_path();
+            if (is_delete || !stored.is_empty()) && !input.value.is_empty() { input.fixed() } else { input }
+        });
         let with_stored = |input: Input| match stored.get(input.name.as_ref()) {
             Some(value) if !value.is_null() => {
                 let text = Input::text_of(&input.kind, value);
@@ -226,7 +233,6 @@ impl EnginePath<'_> {
             }
             _ => input,
         };
-        let is_delete = operation == Operation::Delete;
         let mut taken = if is_delete { Vec::new() } else { input::of_fields(fields) };
         // Schemas start with the most important fields.
         if taken.len() > FIELDS_MAX {
@@ -238,7 +244,7 @@ impl EnginePath<'_> {
         let act = ActionForm {
             outcome: String::new(),
             title: title.clone(),
-            about: String::new(),
+            about: captures.last().map(|(_, name)| format!("This applies to {name}.")).unwrap_or_default(),
             done: String::new(),
             next: String::new(),
             area: self.area(),
@@ -250,7 +256,7 @@ impl EnginePath<'_> {
             },
             base: self.mount.path.clone(),
             pattern: route.pattern.into(),
-            inputs: captured.chain(taken.into_iter().map(with_stored)).collect(),
+            inputs: captured.chain(taken.into_iter().map(with_stored)).chain([conflict::input(&tag)]).collect(),
             button: match operation {
                 Operation::Read => "Read".to_owned(),
                 Operation::Delete => "Delete".to_owned(),

@@ -1,7 +1,7 @@
 //! Editor for secrets: one row for each field, or the complete secret as JSON. Values keep their types: text stays text, even if it is
 //! valid JSON.
 //!
-//! With KV version 2, writes are compare-and-set: they contain the expected version, so that concurrent changes are not overwritten.
+//! Writes have a condition. With KV version 2 they also contain the expected version, which a mount may require.
 
 use maud::{Html, html};
 use serde_json::{Map, Value, json};
@@ -9,10 +9,14 @@ use serde_json::{Map, Value, json};
 use super::Kv;
 use super::secret::{self, Version, text_of};
 use crate::browser::FormData;
-use crate::call::ApiCall;
+use crate::call::{ApiCall, ApiError};
+use crate::conflict;
 use crate::page_context::{PageContext, ScreenError, ScreenOutcome};
 use crate::parts::{self, StatusStyle};
 use coffer_sdk::ExactNumbers;
+use coffer_types::condition::Condition;
+
+const INEXACT: &str = "a number would not keep its digits. Put it in quotes, or shorten it";
 
 /// Row of the form.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -38,6 +42,7 @@ fn sent_rows(form: &FormData) -> Vec<Row> {
 fn read(form: &FormData) -> Result<Map<String, Value>, String> {
     if form.has("json") {
         return match serde_json::from_str(form.text("json")) {
+            Ok(Value::Object(data)) if ExactNumbers::find(form.text("json").as_bytes(), &data).is_some() => Err(INEXACT.to_owned()),
             Ok(Value::Object(data)) => Ok(data),
             Ok(_) => Err("a secret is a JSON object: {\"name\": \"value\"}".to_owned()),
             Err(error) => Err(format!("invalid JSON at line {}, column {}", error.line(), error.column())),
@@ -48,12 +53,16 @@ fn read(form: &FormData) -> Result<Map<String, Value>, String> {
         if row.name.is_empty() {
             return Err("a value is missing its name".to_owned());
         }
-        let value = if row.is_json {
+        let value: Value = if row.is_json {
             serde_json::from_str(&row.value)
                 .map_err(|error| format!("{}: invalid JSON at line {}, column {}", row.name, error.line(), error.column()))?
         } else {
-            row.value.into()
+            row.value.as_str().into()
         };
+        let wrapped = format!("{{\"v\":{}}}", row.value);
+        if row.is_json && ExactNumbers::find(wrapped.as_bytes(), &coffer_types::object(json!({ "v": &value }))).is_some() {
+            return Err(format!("{}: {INEXACT}", row.name));
+        }
         if data.insert(row.name.clone(), value).is_some() {
             return Err(format!("duplicate name {}", row.name));
         }
@@ -85,9 +94,12 @@ pub async fn new(ctx: &PageContext<'_>, kv: &Kv, folder: &str) -> Result<ScreenO
         match (name.is_empty(), read(&ctx.form)) {
             (true, _) => error = Some("the secret needs a path".to_owned()),
             (_, Err(text)) => error = Some(text),
-            (_, Ok(data)) => match write(ctx, kv, &path, data, Some(0), None).await {
+            (_, Ok(data)) => match write(ctx, kv, &path, call(kv, &path, data.into(), Some(0)).only_if(Some(Condition::Absent))).await {
                 Ok(shown) => return Ok(shown),
-                Err(text) => error = Some(text),
+                Err(api_error) if api_error.is_conflict() => {
+                    error = Some("a secret already exists at this path: open it to change it".to_owned());
+                }
+                Err(api_error) => error = Some(api_error.text()),
             },
         }
     }
@@ -107,42 +119,51 @@ pub async fn new(ctx: &PageContext<'_>, kv: &Kv, folder: &str) -> Result<ScreenO
 /// If the secret does not exist, or the API returns an error.
 pub async fn change(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOutcome, ScreenError> {
     let number = ctx.query.text("version");
-    let (mut error, mut is_blind) = (None, false);
+    let (mut error, mut has_conflict) = (None, false);
     let cas = ctx.form.text("cas").parse().ok();
     if ctx.is_sent() && !ctx.form.has("~more") && !ctx.form.has("~switch") {
         match read(&ctx.form) {
             Err(text) => error = Some(text),
             Ok(mut data) => {
                 let loaded = if number.is_empty() { ctx.form.text("cas") } else { number };
-                let mut original = None;
+                let mut original: Option<u64> = None;
                 if let Ok(Version { data: Some(before), .. }) = secret::read(ctx, kv, path, loaded).await {
                     with_original_values(&mut data, &before);
                     original = loaded.parse().ok().filter(|_| ExactNumbers::may_be_in(&before));
                 }
-                match write(ctx, kv, path, data, cas, original).await {
+                let mut call = call(kv, path, data.into(), cas).only_if(conflict::condition(&ctx.form));
+                // Unchanged numbers keep their digits.
+                if let Some(version) = original.filter(|_| kv.is_versioned) {
+                    call.data.entry("options").or_insert(Value::Null)["digits_of_version"] = version.into();
+                }
+                match write(ctx, kv, path, call).await {
                     Ok(shown) => return Ok(shown),
-                    Err(text) => error = Some(text),
+                    Err(api_error) if api_error.is_conflict() => has_conflict = true,
+                    Err(api_error) => error = Some(api_error.text()),
                 }
             }
         }
     }
-    let version = match secret::read(ctx, kv, path, number).await {
-        Err(ScreenError::Refused(api_error)) if api_error.status == 403 => {
-            is_blind = true;
-            Version::default()
-        }
+    let present = ctx.tagged(&ApiCall::read(kv.api("data", path))).await;
+    let is_blind = present.data.as_ref().is_err_and(|api_error| api_error.status == 403);
+    let newest = match Version::of(kv, present.data.clone()) {
+        // The input of a submitted form stays, also without a secret.
+        Err(_) if is_blind || ctx.is_sent() => Version::default(),
         read => read?,
     };
     // Saving an older version creates a new one after the newest.
-    let newest = if number.is_empty() || is_blind { version.number() } else { secret::read(ctx, kv, path, "").await?.number() };
+    let older = if number.is_empty() || is_blind || ctx.is_sent() { None } else { Some(secret::read(ctx, kv, path, number).await?) };
+    let (version, cas) = (older.as_ref().unwrap_or(&newest), cas.filter(|_| !has_conflict).unwrap_or(newest.number()));
     let rows: Vec<Row> = version.data.iter().flatten().map(Row::of).chain([Row::default()]).collect();
     let above = html! {
         @if is_blind { (parts::notice(StatusStyle::Busy, html! { "You don't have permission to read this secret, so this form is empty. Saving replaces all of its data." })) }
         @if !number.is_empty() { (parts::notice(StatusStyle::Busy, html! { "This is version " (number) ". Saving it creates a new version with the same data." })) }
-        @if kv.is_versioned && !is_blind { input type="hidden" name="cas" value=(cas.unwrap_or(newest)); }
+        @if has_conflict { (present.notice(newest.facts())) }
+        @if kv.is_versioned && !is_blind { input type="hidden" name="cas" value=(cas); }
+        (present.field(ctx, has_conflict))
     };
     let body = form(ctx, &rows, above, error, &kv.mount.at(path));
-    Ok(kv.step(path, "Edit", body).call(call(kv, path, json!({ "name": "…" }), (!is_blind).then_some(newest))).into())
+    Ok(kv.step(path, "Edit", body).call(call(kv, path, json!({ "name": "…" }), (!is_blind).then_some(cas))).into())
 }
 
 fn call(kv: &Kv, path: &str, data: Value, cas: Option<u64>) -> ApiCall {
@@ -153,40 +174,12 @@ fn call(kv: &Kv, path: &str, data: Value, cas: Option<u64>) -> ApiCall {
     }
 }
 
-/// Saves a secret. Unchanged numbers keep the digits that they have in the version `original`.
-async fn write(
-    ctx: &PageContext<'_>,
-    kv: &Kv,
-    path: &str,
-    data: Map<String, Value>,
-    cas: Option<u64>,
-    original: Option<u64>,
-) -> Result<ScreenOutcome, String> {
-    let is_new = cas == Some(0);
-    // KV version 1 has no compare-and-set, so check first whether the secret exists.
-    if is_new && !kv.is_versioned && ctx.call_api(&ApiCall::read(kv.api("data", path))).await.is_ok() {
-        return Err("a secret already exists at this path: open it to change it".to_owned());
-    }
-    let mut call = call(kv, path, Value::Object(data), cas);
-    if let Some(version) = original.filter(|_| kv.is_versioned) {
-        call.data.entry("options").or_insert(Value::Null)["digits_of_version"] = version.into();
-    }
-    match ctx.call_api(&call).await {
-        Ok(response) => {
-            let message = match response["data"]["version"].as_u64() {
-                Some(version) => format!("Saved as version {version}."),
-                None => "Saved.".to_owned(),
-            };
-            Ok(ScreenOutcome::Redirect { to: kv.mount.at(path), message, cookies: Vec::new() })
-        }
-        Err(api_error) if api_error.text().contains("check-and-set") && is_new => {
-            Err("a secret already exists at this path: open it to change it".to_owned())
-        }
-        Err(api_error) if api_error.text().contains("check-and-set") => {
-            Err("someone else has saved a newer version. Check it in another tab, then open this form again".to_owned())
-        }
-        Err(api_error) => Err(api_error.text()),
-    }
+async fn write(ctx: &PageContext<'_>, kv: &Kv, path: &str, call: ApiCall) -> Result<ScreenOutcome, ApiError> {
+    let message = match ctx.call_api(&call).await?["data"]["version"].as_u64() {
+        Some(version) => format!("Saved as version {version}."),
+        None => "Saved.".to_owned(),
+    };
+    Ok(ScreenOutcome::Redirect { to: kv.mount.at(path), message, cookies: Vec::new() })
 }
 
 fn form(ctx: &PageContext<'_>, stored: &[Row], above: Html, error: Option<String>, back: &str) -> Html {
@@ -275,6 +268,8 @@ mod tests {
         check("name=a&value=1&type=text&name=a&value=2&type=text", Err("duplicate name a"));
         check("name=a&value={&type=json", Err("a: invalid JSON at line 1, column 1"));
         check("json=[1]", Err("a secret is a JSON object: {\"name\": \"value\"}"));
-        check("json=%7B%22n%22:1.50%7D", Ok(json!({ "n": 1.5 })));
+        check("json=%7B%22n%22:1.5%7D", Ok(json!({ "n": 1.5 })));
+        check("json=%7B%22n%22:12345678901234567890123%7D", Err(INEXACT));
+        check("name=a&value=1.50&type=json", Err(&format!("a: {INEXACT}")));
     }
 }

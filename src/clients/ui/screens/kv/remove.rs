@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::Kv;
 use crate::call::ApiCall;
+use crate::conflict;
 use crate::page_context::{PageContext, ScreenError, ScreenOutcome};
 use crate::parts::{self, StatusStyle};
 
@@ -23,14 +24,21 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
         } else {
             (ApiCall::delete(&data), kv.mount.at(path), "The newest version is deleted. You can restore it.".to_owned())
         };
-        match ctx.call_api(&call).await {
+        // The tag is that of the data.
+        let condition = conflict::condition(&ctx.form).filter(|_| call.path == data);
+        match ctx.call_api(&call.only_if(condition)).await {
             Ok(_) => return Ok(ScreenOutcome::Redirect { to, message, cookies: Vec::new() }),
+            Err(api_error) if api_error.is_conflict() => {
+                error = Some("Nothing was deleted: somebody has changed the secret since you opened this page.".to_owned());
+            }
             Err(api_error) => error = Some(api_error.text()),
         }
     }
-    let rights = ctx.rights(&[&data, &metadata]).await;
+    let (rights, present) = (ctx.rights(&[&data, &metadata]).await, ctx.tagged(&ApiCall::read(&data)).await);
+    let number = present.data.as_ref().ok().and_then(|data| data.get("metadata")?["version"].as_u64());
+    let newest = number.map_or_else(|| "The newest version".to_owned(), |number| format!("The newest version, {number}"));
     let choices = [
-        ("newest", "The newest version", "You can restore it.", rights.may("delete", &data)),
+        ("newest", newest.as_str(), "You can restore it.", rights.may("delete", &data)),
         (
             "all",
             "The secret with all its versions",
@@ -43,6 +51,7 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
         section.card.form {
             @if let Some(error) = &error { (parts::notice(StatusStyle::Bad, html! { (error) })) }
             form method="post" {
+                (present.field(ctx, true))
                 @if kv.is_versioned {
                     fieldset.choices {
                         legend { "What do you want to delete?" }

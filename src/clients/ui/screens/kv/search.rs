@@ -13,8 +13,8 @@ use crate::parts::{self, Icon, StatusStyle, icon};
 use crate::policy_paths::PolicyPaths;
 use crate::screens::mounts;
 
-/// Maximum number of results from one folder.
-const RESULTS_MAX: &str = "100";
+/// Maximum number of results that are shown for one engine.
+const RESULTS_MAX: usize = 100;
 /// Maximum number of folders from policies to search in one engine.
 const FOLDERS_MAX: usize = 20;
 
@@ -44,7 +44,8 @@ fn named<'p>(paths: impl Iterator<Item = &'p str>, roots: &[String]) -> NamedPat
 async fn search(ctx: &PageContext<'_>, kv: &Kv, acl: &PolicyPaths, text: &str) -> Vec<String> {
     let list = |folder: &str| {
         let path = kv.api("metadata", folder);
-        let call = ApiCall::list(path.trim_end_matches('/')).with("recursive", "true").with("search", text).with("limit", RESULTS_MAX);
+        let call = ApiCall::list(path.trim_end_matches('/')).with("recursive", "true").with("search", text);
+        let call = call.with("limit", (RESULTS_MAX + 1).to_string());
         async move { ctx.call_api(&call).await }
     };
     let keys = |response: &Value| crate::page_context::texts(&response["data"]["keys"]);
@@ -89,7 +90,8 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
             @if !paths.is_empty() {
                 section.card {
                     h2 { (kv.mount.name()) "/" }
-                    ul.names { @for path in paths { li { a href=(kv.mount.at(path)) { (icon(Icon::Key)) (path) } } } }
+                    ul.names { @for path in paths.iter().take(RESULTS_MAX) { li { a href=(kv.mount.at(path)) { (icon(Icon::Key)) (path) } } } }
+                    @if paths.len() > RESULTS_MAX { p.faint { "These are the first " (RESULTS_MAX) " matches. Enter a longer text to find the others." } }
                 }
             }
         }

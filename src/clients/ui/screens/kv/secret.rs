@@ -4,7 +4,8 @@ use maud::html;
 use serde_json::{Map, Value, json};
 
 use super::{Kv, remove};
-use crate::call::ApiCall;
+use crate::call::{ApiCall, ApiError};
+use crate::conflict;
 use crate::page_context::{PageContext, ScreenError, ScreenOutcome, data_of};
 use crate::parts::{self, StatusStyle};
 use crate::screens::history::HISTORY;
@@ -23,6 +24,28 @@ impl Version {
     pub fn number(&self) -> u64 {
         self.metadata["version"].as_u64().unwrap_or(0)
     }
+
+    /// Returns the version that a read has returned.
+    ///
+    /// # Errors
+    /// If the version does not exist, or the API has returned an error.
+    pub fn of(kv: &Kv, read: Result<Map<String, Value>, ApiError>) -> Result<Self, ApiError> {
+        let mut data = match read {
+            // For a deleted version, the API returns a 404 with the deletion time.
+            Err(error) if error.status == 404 && error.body["data"]["metadata"].is_object() => data_of(error.body),
+            read => read?,
+        };
+        if !kv.is_versioned {
+            return Ok(Self { data: Some(data), metadata: Value::Null });
+        }
+        let metadata = data.remove("metadata").unwrap_or_default();
+        Ok(Self { data: data.remove("data").and_then(|data| if let Value::Object(data) = data { Some(data) } else { None }), metadata })
+    }
+
+    /// Renders the names with their masked values.
+    pub fn facts(&self) -> maud::Html {
+        html! { dl.facts.secret { @for (name, value) in self.data.iter().flatten() { div { dt { (name) } dd { (parts::masked(name, &text_of(value))) } } } } }
+    }
 }
 
 /// Formats a value for display and editing: text as it is, other values as JSON.
@@ -35,17 +58,7 @@ pub fn text_of(value: &Value) -> String {
 /// # Errors
 /// If the version does not exist, or the API returns an error.
 pub async fn read(ctx: &PageContext<'_>, kv: &Kv, path: &str, number: &str) -> Result<Version, ScreenError> {
-    let response = match ctx.call_api(&ApiCall::read(kv.api("data", path)).with("version", number)).await {
-        // For a deleted version, the API returns a 404 with the deletion time.
-        Err(error) if error.status == 404 && error.body["data"]["metadata"].is_object() => error.body,
-        response => response?,
-    };
-    let mut data = data_of(response);
-    if !kv.is_versioned {
-        return Ok(Version { data: Some(data), metadata: Value::Null });
-    }
-    let metadata = data.remove("metadata").unwrap_or_default();
-    Ok(Version { data: data.remove("data").and_then(|data| if let Value::Object(data) = data { Some(data) } else { None }), metadata })
+    Ok(Version::of(kv, ctx.call_api(&ApiCall::read(kv.api("data", path)).with("version", number)).await.map(data_of))?)
 }
 
 /// Shows a secret, or wraps it if the form requests that.
@@ -66,9 +79,10 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
     let [data_path, delete_path, metadata_path, undelete_path] =
         ["data", "delete", "metadata", "undelete"].map(|section| kv.api(section, path));
     let rights = ctx.rights(&[&data_path, &delete_path, &metadata_path, &undelete_path, HISTORY]).await;
-    let version = match read(ctx, kv, path, number).await {
+    let present = ctx.tagged(&call).await;
+    let version = match Version::of(kv, present.data.clone()) {
         // A policy can allow writing but not reading.
-        Err(ScreenError::Refused(error)) if error.status == 403 && rights.may_write(&data_path) && !rights.may("read", &data_path) => {
+        Err(error) if error.status == 403 && rights.may_write(&data_path) && !rights.may("read", &data_path) => {
             let body = parts::empty(
                 "You have permission to write this secret, but not to read it",
                 "Saving replaces all of its data.",
@@ -92,7 +106,7 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
             Some(data) => {
                 section.card {
                     @if data.is_empty() { p.faint { "The secret is empty." } }
-                    dl.facts.secret { @for (name, value) in data { div { dt { (name) } dd { (parts::masked(name, &text_of(value))) } } } }
+                    (version.facts())
                 }
                 @if !data.is_empty() {
                     div.actions.below {
@@ -108,7 +122,7 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
         (kv.history(&rights, path))
         @if rights.may_write(&data_path) {
             @if is_old && version.data.is_some() {
-                form method="post" { button.button.main type="submit" name="restore" value="yes" { "Restore this version" } }
+                form method="post" { (present.field(ctx, false)) button.button.main type="submit" name="restore" value="yes" { "Restore this version" } }
                 (parts::button(&kv.at(path, &format!("edit&version={}", version.number())), "Edit"))
             } @else if !is_old { (parts::main_button(&kv.at(path, "edit"), "Edit")) }
         }
@@ -130,12 +144,12 @@ fn gone(version: &Version, may_undelete: bool) -> maud::Html {
     }
 }
 
-/// Saves the data of an older version as the newest one, unless the secret changes at the same time.
+/// Saves the data of an older version as the newest one, unless the secret has changed since the page showed it.
 async fn restore(ctx: &PageContext<'_>, kv: &Kv, path: &str, number: &str) -> Result<ScreenOutcome, ScreenError> {
     let (old, newest) = (read(ctx, kv, path, number).await?, read(ctx, kv, path, "").await?);
     let data = old.data.ok_or(ScreenError::NotFound)?;
     let call = ApiCall::write(kv.api("data", path), json!({ "data": data, "options": { "cas": newest.number() } }));
-    let response = ctx.call_api(&call).await?;
+    let response = ctx.call_api(&call.only_if(conflict::condition(&ctx.form))).await?;
     let message = format!("Version {number} is restored as version {}.", response["data"]["version"]);
     Ok(ScreenOutcome::Redirect { to: kv.mount.at(path), message, cookies: Vec::new() })
 }

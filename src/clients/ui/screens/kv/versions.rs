@@ -12,6 +12,7 @@ use crate::call::ApiCall;
 use crate::input::{Input, InputKind};
 use crate::page_context::{NavSection, PageContext, Screen, ScreenError, ScreenOutcome};
 use crate::parts::{self, StatusStyle};
+use coffer_types::Timestamp;
 
 /// Lists all versions, newest first.
 ///
@@ -48,7 +49,9 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
         .iter()
         .map(|(number, version)| {
             let is_destroyed = version["destroyed"] == true;
-            let is_deleted = !is_destroyed && version["deletion_time"].as_str().is_some_and(|time| !time.is_empty());
+            let deletion = version["deletion_time"].as_str().unwrap_or_default();
+            let is_scheduled = Timestamp::parse_rfc3339(deletion).is_some_and(|time| time > ctx.node.now());
+            let is_deleted = !is_destroyed && !deletion.is_empty() && !is_scheduled;
             let (tone, word) = match (is_destroyed, is_deleted) {
                 (true, _) => (StatusStyle::Bad, "destroyed"),
                 (_, true) => (StatusStyle::Busy, "deleted"),
@@ -59,7 +62,7 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
             vec![
                 html! { a href=(kv.at(path, &format!("version={number}"))) { "Version " (number) } },
                 parts::moment(version["created_time"].as_str().unwrap_or_default()),
-                parts::badge(tone, word),
+                html! { (parts::badge(tone, word)) @if is_scheduled && !is_destroyed { " until " (parts::moment(deletion)) } },
                 html! { form.row-actions method="post" action=(kv.at(path, "versions")) {
                     @if *number > 1 && word != "destroyed" { a href=(kv.at(path, &format!("compare&from={}&to={number}", number - 1))) aria-label=(format!("Compare version {number} with the one before")) { "Compare" } }
                     @for (((what, text), fits), needed) in ACTIONS.iter().zip(fits).zip(&paths) {
@@ -138,8 +141,12 @@ pub async fn compare(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<Scree
     let body = html! {
         (kv.tabs(path, "Versions", true))
         (chooser(&numbers, older.number(), newer.number()))
-        @if before == after { (parts::notice(StatusStyle::Good, html! { "The versions are identical." })) }
-        (parts::table("Differences", &["Name", "Change", &headings[0], &headings[1]], &rows))
+        @if let Some(unreadable) = [&older, &newer].into_iter().find(|version| version.data.is_none()) {
+            (parts::notice(StatusStyle::Busy, html! { "Version " (unreadable.number()) " is deleted or destroyed, so it can't be compared." }))
+        } @else {
+            @if before == after { (parts::notice(StatusStyle::Good, html! { "The versions are identical." })) }
+            (parts::table("Differences", &["Name", "Change", &headings[0], &headings[1]], &rows))
+        }
     };
     Ok(kv
         .screen(path, body)
@@ -154,7 +161,8 @@ pub async fn compare(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<Scree
 /// If the secret does not exist, or the API returns an error.
 pub async fn metadata(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOutcome, ScreenError> {
     let call = kv.api("metadata", path);
-    let stored = ctx.data(&call).await?;
+    let present = ctx.tagged(&ApiCall::read(&call)).await;
+    let stored = present.data.clone()?;
     let rights = ctx.rights(&[&call]).await;
     if !rights.may_write(&call) {
         let body = html! { (kv.tabs(path, "Metadata", true)) section.card { dl.facts { @for (name, value) in stored.iter().filter(|(name, _)| *name != "versions") { div { dt { (crate::input::label(name)) } dd { (parts::value(name, value)) } } } } } };
@@ -175,6 +183,7 @@ pub async fn metadata(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<Scre
         base: call,
         pattern: "".into(),
         inputs: vec![
+            present.input(),
             input("custom_metadata", "Custom metadata", InputKind::Map, "Visible to everyone who may list the secret."),
             input("max_versions", "Versions kept", InputKind::Number, "0 for the engine's default."),
             input("cas_required", "Writes must specify the current version", InputKind::Flag, ""),

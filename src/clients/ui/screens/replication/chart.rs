@@ -69,7 +69,7 @@ fn by_minute(samples: &[Sample], names: &[&String], now: Timestamp) -> Vec<Vec<H
     let minute = |sample: &Sample| now.since(sample.at).as_secs() / 60;
     let highest = |at: u64, name: &String| {
         let lags = samples.iter().filter(|sample| minute(sample) == at).filter_map(|sample| sample.lags.get(name).copied().flatten());
-        html! { @match lags.reduce(f64::max) { Some(lag) => { (format!("{lag:.1} s")) } None => "no number" } }
+        html! { @match lags.reduce(f64::max) { Some(lag) => { (format!("{lag:.1} s")) } None => "not measured" } }
     };
     let minutes: BTreeSet<u64> = samples.iter().map(minute).collect();
     let row = |at: u64| {
@@ -105,7 +105,7 @@ pub fn draw(samples: &[Sample], events: &[Event], now: Timestamp) -> Html {
             figcaption {
                 ul.legend { @for (at, name) in names.iter().enumerate() {
                     li { span.swatch.(format!("line-{at}")) aria-hidden="true" {} (name) ": "
-                        @match samples.last().and_then(|last| last.lags.get(*name).copied().flatten()) { Some(lag) => { (format!("{lag:.1} s")) } None => "no number" } }
+                        @match samples.last().and_then(|last| last.lags.get(*name).copied().flatten()) { Some(lag) => { (format!("{lag:.1} s")) } None => "not measured" } }
                 } }
             }
         }
@@ -139,7 +139,7 @@ mod tests {
         let samples = [sample(0, None), sample(60_000, Some(0.5)), sample(70_000, Some(2.0)), sample(125_000, Some(0.0))];
         let rows = by_minute(&samples, &[&"eu".to_owned()], Timestamp(130_000));
         let rows: Vec<String> = rows.into_iter().map(|row| row.into_iter().map(Html::into_string).collect::<Vec<_>>().join(": ")).collect();
-        assert_eq!(rows, ["The last minute: 0.0 s", "1 min ago: 2.0 s", "2 min ago: no number"]);
+        assert_eq!(rows, ["The last minute: 0.0 s", "1 min ago: 2.0 s", "2 min ago: not measured"]);
     }
 
     #[test]

@@ -8,6 +8,7 @@ use crate::call::{ApiCall, ApiError};
 use crate::input::{self, Input, InputKind};
 use crate::page_context::{NavSection, PageContext, Screen, ScreenError, ScreenOutcome};
 use crate::parts::{self, StatusStyle};
+use coffer_types::Secret;
 
 const ATTEMPT: &str = "sys/generate-root/attempt";
 const PAGE: &str = "/ui/generate-root";
@@ -33,6 +34,17 @@ fn encoded(token: &str, error: Option<&ApiError>) -> ScreenOutcome {
     })
 }
 
+/// Any password of the right length decodes to some text, so only a lookup proves it.
+async fn decode(ctx: &PageContext<'_>, fields: Value) -> Result<Secret<String>, ApiError> {
+    let response = ctx.call_api(&ApiCall::write("sys/decode-token", fields)).await?;
+    let root = Secret::new(response["data"]["token"].as_str().unwrap_or_default().to_owned());
+    let lookup = ApiCall { namespace: Some(String::new()), ..ApiCall::read("auth/token/lookup-self") };
+    match ctx.call_with_token(&lookup, Some(&root)).await {
+        Err(error) if (400..500).contains(&error.status) => Err(ApiError::because("The one-time password is wrong. Try again.")),
+        looked_up => looked_up.map(|_| root),
+    }
+}
+
 async fn sent(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ApiError> {
     let (form, once) = (&ctx.form, "This is shown once.");
     if form.has("begin") {
@@ -50,11 +62,11 @@ async fn sent(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ApiError> {
     }
     if let Some(token) = form.get("encoded") {
         let sent = json!({ "encoded_token": token, "otp": form.text("otp").trim() });
-        return Ok(match ctx.call_api(&ApiCall::write("sys/decode-token", sent)).await {
+        return Ok(match decode(ctx, sent).await {
             Err(error) => encoded(token, Some(&error)),
-            Ok(response) => screen(html! {
+            Ok(root) => screen(html! {
                 (parts::notice(StatusStyle::Bad, html! { strong { (once) } " It allows everything and doesn't expire: revoke it when you are done." }))
-                section.card data-once { dl.facts { div { dt { "Root token" } dd { (parts::masked("Root token", response["data"]["token"].as_str().unwrap_or_default())) } } } }
+                section.card data-once { dl.facts { div { dt { "Root token" } dd { (parts::masked("Root token", root.expose())) } } } }
                 div.actions { (parts::stored(SERVER.1, "Done")) }
             }),
         });

@@ -6,8 +6,9 @@ use serde_json::{Value, json};
 use super::list::label_of;
 use super::offers::lists_of;
 use super::{TaskScreen, Values, facts, outcome, template};
-use crate::browser::url;
-use crate::call::ApiCall;
+use crate::browser::{FormData, url};
+use crate::call::{ApiCall, ApiError};
+use crate::conflict;
 use crate::input::{self, Input, InputKind};
 use crate::page_context::{Screen, ScreenOutcome, data_of, texts};
 use crate::parts::{self, StatusStyle};
@@ -15,6 +16,7 @@ use crate::policy_paths::PolicyNames;
 use crate::screens::{mounts, sign_in};
 use coffer_sdk::Operation;
 use coffer_sdk::task_page::{List, Task, TaskCall, TaskInput, TaskInputKind};
+use coffer_types::condition::Condition;
 
 /// Outcome of a task's API calls.
 struct TaskResult {
@@ -33,10 +35,28 @@ fn selection(names: Vec<String>) -> InputKind {
 }
 
 impl TaskScreen<'_> {
-    /// Returns the stored values of the fields, if the page's address names an object.
-    async fn stored(&self, task: &Task) -> Option<Values> {
-        let path = template::path(task.stored, &self.mount.path, &self.known()).filter(|_| !task.stored.is_empty())?;
-        self.ctx.data(&path).await.ok()
+    /// Returns the stored values of the fields and their tag, if the page's address names an object.
+    async fn stored(&self, task: &Task) -> (Option<Values>, String) {
+        let Some(path) = template::path(task.stored, &self.mount.path, &self.known()).filter(|_| !task.stored.is_empty()) else {
+            return (None, String::new());
+        };
+        let conflict::Tagged { data, tag } = self.ctx.tagged(&ApiCall::read(path)).await;
+        (data.ok(), tag)
+    }
+
+    /// Reports whether `call` creates an object of a list, under a name that the user types.
+    fn creates(&self, task: &Task, call: &TaskCall) -> bool {
+        let has_new_name = task.inputs.iter().any(|input| input.name == "name" && matches!(input.kind, TaskInputKind::Line));
+        let is_edit = !task.stored.is_empty() && self.ctx.query.get("name").is_some();
+        let is_item = self.page.tabs.iter().flat_map(lists_of).any(|list| list.item == call.path);
+        has_new_name && !is_edit && is_item && call.operation == Operation::Update
+    }
+
+    fn condition(&self, task: &Task, call: &TaskCall) -> Option<Condition> {
+        if call.keeps_existing || self.creates(task, call) {
+            return Some(Condition::Absent);
+        }
+        conflict::condition(&self.ctx.form).filter(|_| call.path == task.stored && call.operation.is_write())
     }
 
     /// Returns the names in the user's policies for which the task is allowed; none if a wildcard allows others too.
@@ -84,8 +104,8 @@ impl TaskScreen<'_> {
 
     /// Returns the fields with their values. The first form of a mount has no stored values: those are only defaults of the API.
     async fn inputs(&self, task: &Task, is_first: bool) -> Vec<Input> {
-        let stored = if is_first { None } else { self.stored(task).await };
-        let mut inputs = Vec::new();
+        let (stored, tag) = if is_first { Default::default() } else { self.stored(task).await };
+        let mut inputs = Vec::from_iter((!tag.is_empty()).then(|| conflict::input(&tag)));
         for declared in task.inputs {
             let given = self.ctx.query.get(declared.name);
             // The name of an existing object cannot be changed.
@@ -133,9 +153,9 @@ impl TaskScreen<'_> {
         })
     }
 
-    async fn run(&self, task: &Task, data: &Values) -> Result<TaskResult, String> {
+    async fn run(&self, task: &Task, data: &Values) -> Result<TaskResult, ApiError> {
         let mut result = TaskResult { values: self.known(), warnings: Vec::new(), call: ApiCall::default() };
-        result.values.extend(self.stored(task).await.unwrap_or_default());
+        result.values.extend(self.stored(task).await.0.unwrap_or_default());
         result.values.extend(data.clone());
         let secret: Vec<String> =
             task.inputs.iter().filter(|input| matches!(input.kind, TaskInputKind::Secret)).map(|input| input.name.to_owned()).collect();
@@ -143,12 +163,20 @@ impl TaskScreen<'_> {
             if !task_call.requires.is_empty() && !data.contains_key(task_call.requires) {
                 continue;
             }
-            let call =
-                self.call(task_call, data, &result.values).ok_or("a value is missing, or not valid in a path")?.hiding(secret.clone());
-            let response = self.ctx.call_api(&call).await.map_err(|error| match at {
-                0 => error.text_with_path(),
-                _ => format!("{} (at step {} of {}: {})", error.text(), at + 1, task.calls.len(), call.path),
-            })?;
+            let call = self.call(task_call, data, &result.values);
+            let call = call.ok_or_else(|| ApiError::because("a value is missing, or not valid in a path"))?;
+            let call = call.hiding(secret.clone()).only_if(self.condition(task, task_call));
+            let response = match self.ctx.call_api(&call).await {
+                Ok(response) => response,
+                Err(error) if error.is_conflict() && task_call.keeps_existing => {
+                    result.warnings.push(format!("{} already exists, and is unchanged.", call.path));
+                    continue;
+                }
+                Err(error) if at == 0 => return Err(error),
+                Err(error) => {
+                    return Err(ApiError::because(format!("{} (at step {} of {}: {})", error.text(), at + 1, task.calls.len(), call.path)));
+                }
+            };
             result.warnings.extend(texts(&response["warnings"]));
             if response["lease_duration"].as_u64().is_some_and(|seconds| seconds > 0) {
                 let seconds = response["lease_duration"].as_u64().unwrap_or(0);
@@ -176,11 +204,12 @@ impl TaskScreen<'_> {
         // The task may delete the object that has the label.
         let subject = self.subject(task).await;
         let title = self.title(task, subject.as_ref().map(|(_, label)| label.as_str()));
-        let mut errors = Vec::new();
+        let (mut errors, mut form) = (Vec::new(), self.ctx.form.clone());
         if self.ctx.is_sent() && task.choices.is_empty() {
             match input::read(&inputs, &self.ctx.form) {
                 Err(wrong) => errors = wrong,
                 Ok((_, mut data)) => {
+                    data.remove(conflict::TAG);
                     for declared in task.inputs.iter().filter(|declared| matches!(declared.kind, TaskInputKind::Statements)) {
                         if let Some(text) = data.get_mut(declared.name) {
                             *text = if text == "" { json!([]) } else { json!([text]) };
@@ -191,12 +220,14 @@ impl TaskScreen<'_> {
                     }
                     match self.run(task, &data).await {
                         Ok(result) => return self.done(task, title, subject, result),
-                        Err(error) => errors.push(error),
+                        Err(error) if error.is_conflict() && form.get(conflict::TAG).is_none() => errors.push(conflict::EXISTS.to_owned()),
+                        Err(error) if error.is_conflict() => (errors, form) = conflict::resolve(&inputs, &form),
+                        Err(error) => errors.push(error.text_with_path()),
                     }
                 }
             }
         }
-        let body = self.body(task, &inputs, &errors, false);
+        let body = self.body(task, &inputs, &form, &errors, false);
         let mut screen = self.breadcrumbs(Screen::new(self.area(), title, body)).breadcrumb(self.mount.name(), self.home_of(task));
         screen.status = if errors.is_empty() { 200 } else { 422 };
         screen.into()
@@ -213,10 +244,10 @@ impl TaskScreen<'_> {
 
     /// Renders a task for a new mount.
     pub(super) async fn first_form(&self, task: &'static Task) -> Html {
-        html! { h2 { (task.title) } (self.body(task, &self.inputs(task, true).await, &[], true)) }
+        html! { h2 { (task.title) } (self.body(task, &self.inputs(task, true).await, &self.ctx.form, &[], true)) }
     }
 
-    fn body(&self, task: &Task, inputs: &[Input], errors: &[String], is_first: bool) -> Html {
+    fn body(&self, task: &Task, inputs: &[Input], form: &FormData, errors: &[String], is_first: bool) -> Html {
         if !task.choices.is_empty() {
             let choices = task.choices.iter().filter_map(|id| self.task(id));
             return html! {
@@ -230,7 +261,7 @@ impl TaskScreen<'_> {
                 @if !task.about.is_empty() { p.lead { (task.about) } }
                 @if !errors.is_empty() { (parts::notice(StatusStyle::Bad, html! { strong { "The request failed" } ul { @for error in errors { li { (error) } } } })) }
                 form method="post" action=(url(&self.base(), &[("task", task.id), ("name", name)])) data-focus data-leaves[task.tests_provider] {
-                    (input::show_all(inputs, self.ctx.is_sent().then_some(&self.ctx.form)))
+                    (input::show_all(inputs, self.ctx.is_sent().then_some(form)))
                     div.actions {
                         button.button.(if task.is_danger { "danger" } else { "main" }) type="submit" { (task.button) }
                         @if !is_first { a.button href=(self.home_of(task)) { "Cancel" } }
