@@ -1,5 +1,6 @@
 //! Tests of the web interface in Chromium: `make test SUITE=browser`.
 
+mod conflicts;
 mod control_groups;
 mod live;
 mod long_list;

@@ -78,7 +78,7 @@ fn the_replication_guide_works_in_a_browser() {
     browser.press("Become a performance secondary");
     browser.fill("Activation token", &token);
     browser.press("Preview changes");
-    browser.sees("The call itself wipes all that this cluster holds: 1 secrets engines");
+    browser.sees("The call itself wipes all that this cluster holds: its secrets engines (1)");
     browser.is_accessible();
     browser.press("Wipe this site and follow the primary");
     browser.sees("This site is a performance secondary now");
