@@ -122,7 +122,17 @@ impl Invocation {
     /// # Errors
     /// If the data is invalid.
     pub fn data_after(&self, skip: usize) -> Result<Map<String, Value>, Failure> {
-        input::data(self.parsed.args.get(skip..).unwrap_or_default(), &mut std::io::stdin())
+        let args = self.parsed.args.get(skip..).unwrap_or_default();
+        let data = input::data(args, &mut std::io::stdin())?;
+        let file = args.iter().find_map(|arg| arg.strip_prefix("password=@"));
+        match file.zip(data.get("password").and_then(Value::as_str)) {
+            Some((file, "")) => return Err(Failure::local(format!("The password in {file} is empty"))),
+            Some((file, password)) if password.ends_with(char::is_whitespace) => {
+                self.warn(&format!("WARNING! {file} ends with a line break or a blank, which is part of the password."));
+            }
+            _ => {}
+        }
+        Ok(data)
     }
     /// Parses the query parameters after the first arguments.
     ///
@@ -170,7 +180,11 @@ impl Invocation {
     /// Prints the wrapping token of a call that a control group has deferred, if there is one. Commands that print responses succeed, as
     /// in Vault. The success of any other command would mean that its work is done.
     pub fn show_deferred(&self) -> Option<Outcome> {
-        let prints_responses = ["read", "write", "list", "patch", "kv get", "kv put", "kv list"].contains(&self.command.name);
+        let wants_token = self.program == "vault" || self.is_structured() || self.parsed.has("field") || self.parsed.has("wrap-ttl");
+        let prints_responses = match self.command.name {
+            "kv put" => wants_token,
+            name => ["read", "write", "list", "patch", "kv get", "kv list"].contains(&name),
+        };
         Some(self.show_secret(self.notices.deferred.get()?).map(|_| if prints_responses { 0 } else { 2 }))
     }
     /// Prints where the data that the command has removed remains: at other sites, and in the history.

@@ -61,7 +61,7 @@ fn a_new_cluster_takes_over_the_data_of_another_server() {
     node.start();
     node.unseal(&shares("long-lived"));
     assert_eq!(data(&node, "kv1/a", &root), seen["kv1/a"]);
-    let (code, output) = node.coffer(&["operator", "migrate", "-go-live"], &[("VAULT_TOKEN", &root)]);
+    let (code, output) = node.coffer(&["operator", "migrate", "-go-live", "-source-stopped"], &[("VAULT_TOKEN", &root)]);
     assert!(code == 0 && output.contains("is live"), "{output}");
     let (code, output) = migrate(&node, &["-accept=all"]);
     assert!(code == 1 && output.contains("use -force"), "{output}");

@@ -29,6 +29,7 @@ mod migrate;
 mod named_files;
 mod namespaces;
 mod operation;
+mod outcomes;
 mod paths_filters;
 mod portable {
     mod rejections;

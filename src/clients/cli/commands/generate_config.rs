@@ -65,8 +65,8 @@ fn generate(run: &mut Invocation) -> Outcome {
         }
     }
     let mut names = BTreeSet::new();
-    for variable in variables.iter().filter(|variable| !names.insert(&variable.name)) {
-        run.warn(&format!("Several secrets create the variable {}: rename all but one", variable.name));
+    if let Some(Variable { name, .. }) = variables.iter().find(|variable| !names.insert(&variable.name)) {
+        return Err(Failure::local(format!("Several secrets would set the variable {name}. Name only one of them with -path")));
     }
     let token_file = token_file::path()?;
     let text = configuration(client.address(), &token_file.to_string_lossy(), &variables, run.text("exec").unwrap_or_default());

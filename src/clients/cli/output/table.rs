@@ -39,7 +39,25 @@ pub fn with_heading(names: &[&str], rows: Vec<Vec<String>>) -> String {
     let mut table_rows = vec![names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>()];
     table_rows.push(names.iter().map(|name| "-".repeat(name.chars().count())).collect());
     table_rows.extend(rows);
+    // Scripts read values with several lines, such as certificates, as Vault prints them.
+    if names != ["Key", "Value"] {
+        table_rows = table_rows.into_iter().flat_map(one_row_per_line).collect();
+    }
     columns(&table_rows)
+}
+
+/// Moves the later lines of cells to rows of their own, so that none looks like an entry.
+fn one_row_per_line(row: Vec<String>) -> Vec<Vec<String>> {
+    let cells = Vec::from_iter(row.iter().map(|text| screen::cell(text)));
+    let height = cells.iter().map(|text| text.lines().count()).max().unwrap_or(0);
+    if height <= 1 || row.len() == 1 {
+        return vec![row];
+    }
+    let filler = |at: usize| if at == 0 { "" } else { " " };
+    let line = |at: usize| {
+        cells.iter().map(|text| text.lines().nth(at).filter(|line| !line.is_empty()).unwrap_or(filler(at)).to_owned()).collect()
+    };
+    (0..height).map(line).collect()
 }
 
 /// Returns a table with the columns `Key` and `Value`.

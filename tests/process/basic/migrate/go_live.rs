@@ -30,6 +30,7 @@ fn the_cluster_stays_held_until_the_old_server_is_known_to_be_out_of_service() {
         assert!(code == 1 && output.contains(cause), "{output}");
         assert_eq!(data(&new, "sys/hold", &root)["held"], true);
     };
+    check_held(&[], "-source-stopped");
     check_held(&[&source], "connection refused");
     old.start();
     check_held(&[&with_tls], "failed to verify certificate");

@@ -56,7 +56,7 @@ fn a_held_cluster_stays_held_after_a_failover() {
         returned.get("sys/policies/acl/test", &root).is_some_and(|(status, _)| status == 404)
     });
     assert_eq!(returned.get("sys/seal-status", "").unwrap().1["held"], true);
-    let (code, output) = cluster.active().coffer(&["operator", "migrate", "-go-live"], &env);
+    let (code, output) = cluster.active().coffer(&["operator", "migrate", "-go-live", "-source-stopped"], &env);
     assert!(code == 0 && output.contains("is live"), "{output}");
     assert_eq!(data(returned, "sys/hold", &root)["held"], false);
 }

@@ -97,6 +97,7 @@ fn restore(run: &mut Invocation) -> Outcome {
     let (client, secret) = versioned(run)?;
     let path = secret.below("restore");
     let mut body = json!({ "time": time, "dry_run": is_dry });
+    let mut left = 0;
     loop {
         let call = ApiCall::put(&path, body.clone());
         let response = client.envelope(&call).map_err(|error| error.during(&format!("Error restoring {path}")))?.unwrap_or_default();
@@ -107,6 +108,7 @@ fn restore(run: &mut Invocation) -> Outcome {
             run.warn_of(&response);
             show_restored(run, &members, is_dry);
         }
+        left += ["denied", "lost"].iter().filter_map(|part| members.get(*part)?.as_array()).map(Vec::len).sum::<usize>();
         // Use the first response's time for all pages, because a relative time would move.
         match (members.get("next"), members.get("time")) {
             (Some(next), Some(time)) => (body["after"], body["time"]) = (next.clone(), time.clone()),
@@ -114,7 +116,7 @@ fn restore(run: &mut Invocation) -> Outcome {
         }
     }
     run.warn("Secrets that were deleted with their metadata are not covered: use undo, or recover them from a snapshot.");
-    Ok(0)
+    if left > 0 { Err(Failure::remote(format!("The restore is incomplete: {left} secret(s) are unchanged."))) } else { Ok(0) }
 }
 
 fn show_restored(run: &Invocation, members: &Map<String, Value>, is_dry: bool) {

@@ -204,6 +204,6 @@ fn a_second_run_writes_only_what_has_changed() {
         let plain = new.put_ok(&format!("{}transit/decrypt/orders", client.namespace), &root, &request);
         assert_eq!(plain["data"]["plaintext"], "Y2FycmllZCBvdmVy");
     }
-    let (code, output) = new.coffer(&["operator", "migrate", "-go-live"], &env);
+    let (code, output) = new.coffer(&["operator", "migrate", "-go-live", "-source-stopped"], &env);
     assert!(code == 0 && output.contains("is live"), "{output}");
 }

@@ -55,7 +55,11 @@ pub(super) fn go_live(run: &mut Invocation) -> Outcome {
             }
             None if source.is_some() => {}
             None if can_prompt => confirm("Without -source, the old server is not checked.")?,
-            None => run.warn("Without -source, the old server is not checked: it must be sealed or stopped."),
+            None => {
+                let text =
+                    "The cluster is still held. Name the old server with -source=URL, or confirm with -source-stopped that it is stopped.";
+                return Err(Failure::local(text));
+            }
         }
     }
     client.send(&ApiCall::delete(HOLD)).map_err(|error| error.during("Error ending the hold"))?;

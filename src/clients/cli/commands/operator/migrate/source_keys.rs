@@ -47,7 +47,7 @@ fn from_file(path: &str) -> Result<Vec<Secret<Vec<u8>>>, Failure> {
         return Err(unreadable(&"the file is too large for unseal keys"));
     }
     let text = str::from_utf8(bytes.expose()).map_err(|error| unreadable(&error))?;
-    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
+    let lines = text.split(['\n', '\r']).map(str::trim).filter(|line| !line.is_empty());
     lines.map(parse_key).collect::<Result<_, _>>().map_err(|error| unreadable(&error))
 }
 
