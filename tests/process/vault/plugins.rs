@@ -129,7 +129,7 @@ mod postgres {
         check_error(new, "PUT sys/leases/revoke", lease.clone(), 503, "held after a move");
 
         old.put("sys/seal", json!({}));
-        migrate("-go-live -source-stopped");
+        migrate("-go-live");
         check_rows();
         new.put("sys/leases/revoke", lease);
         new.put("sys/leases/revoke", json!({ "lease_id": user["lease_id"] }));
