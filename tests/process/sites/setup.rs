@@ -403,6 +403,7 @@ mod alone {
             &format!("Without ca.key … out of all clients: https://{}", operator.machines[2].address),
         );
         operator.fails("coffer site remove -compromised nowhere", "has revoked no site");
+        operator.prints("curl -sk https://$m0/v1/sys/sites/removals", r#""notes":[]"#);
         operator.prints("coffer site remove -compromised -dry-run ap", "dry run … app/: all secrets");
 
         // An application's proxy, and a colleague's command line, prefer the stolen site.
@@ -446,6 +447,8 @@ mod alone {
         assert!(!operator.attempt("coffer health").1.contains("compromised"));
         assert_eq!(operator.run("coffer read -address=$m0 -field=generation sys/replication/performance/status").trim(), "1");
 
+        operator.fails(&runbook[2], "would lock out a node … delete its line");
+        operator.run("sed -i '/# *sa$/d' .config/coffer/set/nodes");
         operator.prints(&runbook[2], "Success! The set has a new authority");
         let curl = |file: &str, machine: &str| format!("curl -sS --cacert {file} https://{machine}/v1/sys/health");
         for (file, machine) in [("former.crt", "$m0"), ("former.crt", "$m2"), (".config/coffer/set/ca.crt", "$m1")] {

@@ -49,11 +49,18 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
             removal.execute(run)?;
             removal.delete_settings()?;
         }
-        if let Some(root) = &root {
-            problems.extend(void_authorities(root, &folder, id, primary)?);
+        let force = is_member || run.is("force");
+        let void = || root.as_ref().map_or(Ok(None), |root| void_authorities(root, &folder, id, primary));
+        // A note is final, so a name that may be mistyped gets one only after the primary has accepted it.
+        let is_known = force || texts(&before["sites"]).iter().any(|site| site == id);
+        if is_known {
+            problems.extend(void()?);
         }
-        // This call revokes a portable token of the operator, so it comes last.
-        let report = primary.call(FAILED, ApiCall::put(COMPROMISED, json!({ "id": id, "force": is_member || run.is("force") })))?;
+        // This call revokes a portable token of the operator.
+        let report = primary.call(FAILED, ApiCall::put(COMPROMISED, json!({ "id": id, "force": force })))?;
+        if !is_known {
+            problems.extend(void()?);
+        }
         folder.update_nodes(|node| node.site == id, &[])?;
         report
     };
