@@ -63,6 +63,8 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         // An empty selection removes all data from the secondary, or changes nothing.
         if !mode.is_empty() && paths.is_empty() {
             "Select at least one mount or namespace.".clone_into(&mut error);
+        } else if mode.is_empty() && replication.filter_of(id).is_none() {
+            "Nothing was changed: the secondary gets everything already. To filter, choose another mode.".clone_into(&mut error);
         } else {
             match ctx.call_api(&call).await {
                 Ok(response) => {
