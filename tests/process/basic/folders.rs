@@ -43,13 +43,14 @@ fn folders_are_searched_and_restored_within_the_tokens_permissions() {
 
     let time = format!("-time={moment}");
     let (code, output) = coffer(&["kv", "restore", "-mount=secret", &time, "team"]);
-    assert_eq!(code, 0, "{output}");
+    assert_eq!(code, 2, "{output}");
     let expected = [
         "app/db: restored from version 1, as version 3",
         "new: deleted: the secret did not exist at that time",
         "fixed: unchanged: permission denied",
         "hidden/: unchanged: permission denied",
         "deleted with their metadata are not covered",
+        "2 secret(s) are unchanged",
     ];
     assert!(expected.iter().all(|line| output.contains(line)) && output.lines().count() == expected.len(), "{output}");
     let now = |path: &str| node.get(&format!("secret/data/team/{path}"), root).unwrap().1["data"]["data"]["password"].clone();
