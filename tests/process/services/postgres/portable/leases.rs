@@ -44,7 +44,7 @@ fn the_leases_of_a_lost_secondary_and_of_a_lost_primary_are_renewed_and_expire()
     second.nodes[0].kill();
     wait_for_users(&server, 1);
 
-    check(third.active().put("auth/token/revoke-self", &log_in(third.active()), &json!({})), 200, "for up to 5m0s: second");
+    check(third.active().put("auth/token/revoke-self", &log_in(third.active()), &json!({})), 200, "until they catch up: second");
 
     renew(first.active(), &token, &kept, "1h");
     renew(first.active(), &token, &new_user(first.active(), &first.root)[0], "3s");
