@@ -164,6 +164,24 @@ fn a_secondary_that_was_away_or_revoked_keeps_its_data_and_fetches_the_keys() {
 }
 
 #[test]
+fn a_cluster_with_auto_unseal_returns_to_its_set_after_a_new_root_key() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut primary = performance::start_primary(folder.path());
+    let mut site = start_with_static_seal(folder.path(), "site", 1);
+    let root = primary.root.clone();
+    site.root = activate(primary.active(), &root, &site, "site");
+    site.active().put_ok(&format!("{API}/secondary/disable"), &site.root, &json!({}));
+    primary.active().put_ok(&format!("{API}/primary/revoke-secondary"), &root, &json!({ "id": "site" }));
+    replace_root_key(&mut primary, REKEY);
+    put(primary.active(), &root, "after", "after");
+
+    let token = activate(primary.active(), &root, &site, "site");
+    site.nodes[0].kill();
+    site.restart(0, &[]);
+    wait_for_value(&site.nodes[0], &token, "after");
+}
+
+#[test]
 fn a_primary_returns_to_the_keys_of_a_successor_that_lacks_the_replacement() {
     let folder = tempfile::tempdir().unwrap();
     let mut first = performance::start_primary(folder.path());

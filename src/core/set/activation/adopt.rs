@@ -53,7 +53,18 @@ fn is_deleted(log: WalLog, key: &RowKey) -> bool {
 }
 
 impl Activation {
-    /// Deletes this cluster's rows and stores those of `package`.
+    /// Prepares a cluster that returns to its set for the root key of `package`. That writes rows, so it precedes the safety snapshot.
+    pub async fn prepare_adoption(&self, package: &BootstrapPackage) -> Result<(), EngineError> {
+        let old = self.ctx.keys().map_err(|error| EngineError::Unavailable(error.to_string()))?;
+        match RootKey::new(package.root_key.clone()) {
+            Ok(root) if root.common_with(&old.root).is_some() => {
+                self.seal.prepare_root_key(&root).await.map_err(|error| EngineError::Unavailable(error.to_string()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Deletes this cluster's rows and stores those of `package`, after [`Self::prepare_adoption`].
     pub async fn adopt(&self, package: BootstrapPackage, record: &RoleRecord) -> Result<(), EngineError> {
         let old = self.ctx.keys().map_err(|error| EngineError::Unavailable(error.to_string()))?;
         let broken = |what: &str| EngineError::Invalid(format!("the primary's bootstrap package is not usable: {what}"));
@@ -64,9 +75,6 @@ impl Activation {
 
         // A stolen site may have the root key of a cluster that returns to its set, so that key must not encrypt the new one.
         let is_returning = root.common_with(&old.root).is_some();
-        if is_returning {
-            self.seal.prepare_root_key(&root).await.map_err(|error| EngineError::Unavailable(error.to_string()))?;
-        }
 
         let mut ops = Vec::new();
         for (name, key) in raw_rows() {

@@ -20,6 +20,7 @@ impl Activation {
             return Ok(());
         }
         tracing::warn!("the DR primary has the keys of another cluster now: this copy is filled again");
+        self.prepare_adoption(&package).await?;
         self.adopt(package, &record).await?;
         self.site.refresh();
         Err(EngineError::Unavailable("the DR primary has new keys, so this copy is filled again".to_owned()))

@@ -52,6 +52,7 @@ impl Replication {
         let primary = known(bundle);
         let addr_warning = self.peers.request_addr_check(&primary, package.set.as_str()).await?;
         let record = RoleRecord { primary: Some(primary), ..RoleRecord::default() };
+        self.activation.prepare_adoption(&package).await?;
         let snapshot = if self.activation.keeps_own(call)? { self.snapshots.take_safety_snapshot().await? } else { None };
         self.activation.adopt(package, &record).await?;
         self.site.refresh();
