@@ -1,13 +1,7 @@
 //! Conditional writes through the command line, at a primary and its secondary.
 
-use coffer_testkit::cluster::{Cluster, Set};
-
-#[track_caller]
-fn run(site: &Cluster, line: &str, expected_code: i32) -> String {
-    let (code, output) = site.active().coffer(&Vec::from_iter(line.split(' ')), &[("VAULT_TOKEN", &site.token)]);
-    assert_eq!(code, expected_code, "{line}: {output}");
-    output.trim().to_owned()
-}
+use crate::support::command::run;
+use coffer_testkit::cluster::Set;
 
 #[test]
 fn a_tag_of_one_site_is_checked_at_any_other() {
@@ -17,7 +11,7 @@ fn a_tag_of_one_site_is_checked_at_any_other() {
     run(&secondary, &format!("write -if-absent {user} password=first"), 0);
     for (reader, writer) in [(&primary, &secondary), (&secondary, &primary), (&secondary, &secondary)] {
         assert!(run(writer, &format!("write -if-absent {user} password=other"), 2).contains("Code: 409"));
-        let tag = run(reader, &format!("read -etag {user}"), 0);
+        let tag = run(reader, &format!("read -etag {user}"), 0).trim().to_owned();
         run(writer, &format!("write -all-sites -if-match={tag} {user} password=next"), 0);
         for command in [format!("write -if-match={tag} {user} password=other"), format!("delete -if-match={tag} {user}")] {
             assert!(run(writer, &command, 2).contains("was changed since it was read"));

@@ -2,14 +2,8 @@
 
 use serde_json::json;
 
+use crate::support::command::run;
 use coffer_testkit::cluster::Cluster;
-
-#[track_caller]
-fn run(cluster: &Cluster, line: &str, expected_code: i32) -> String {
-    let (code, output) = cluster.active().coffer(&Vec::from_iter(line.split(' ')), &[("VAULT_TOKEN", &cluster.root)]);
-    assert_eq!(code, expected_code, "{line}: {output}");
-    output
-}
 
 #[test]
 fn work_that_is_left_undone_is_a_failure() {

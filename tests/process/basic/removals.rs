@@ -3,6 +3,7 @@
 use nix::sys::signal::Signal;
 use serde_json::json;
 
+use crate::support::command::run;
 use crate::support::portable::{lookup, promote, text, token_in, wait_until_invalid};
 use crate::support::roles::TIMEOUT;
 use crate::support::sync_replication::check;
@@ -12,13 +13,6 @@ use coffer_testkit::wait_until;
 
 fn start(folder: &std::path::Path) -> [Cluster; 3] {
     Set::new(folder).secondary("second").secondary("third").start()
-}
-
-#[track_caller]
-fn run(site: &Cluster, line: &str, expected_code: i32) -> String {
-    let (code, output) = site.active().coffer(&Vec::from_iter(line.split(' ')), &[("VAULT_TOKEN", &site.token)]);
-    assert_eq!(code, expected_code, "{line}: {output}");
-    output
 }
 
 /// Returns a local token of `ann`, and its accessor.

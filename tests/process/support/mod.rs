@@ -8,6 +8,7 @@ pub mod aws;
 pub mod browser;
 pub mod bucket;
 pub mod certificate_authority;
+pub mod command;
 pub mod control_groups;
 pub mod data_folder;
 pub mod database_plugin;
