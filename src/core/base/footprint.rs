@@ -57,10 +57,10 @@ impl ReadSet {
 /// The secondaries that lack a record, as their primary reports them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MissingSites {
-    /// Those that are away, or seconds behind.
+    /// Secondaries that are disconnected, or seconds behind.
     #[serde(rename = "sites")]
     pub late: Vec<String>,
-    /// All that have not confirmed the record. `None` from a primary that doesn't report them.
+    /// Secondaries that have not confirmed the record. `None` from a primary that doesn't report them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unconfirmed: Option<Vec<String>>,
 }

@@ -32,7 +32,7 @@ pub(super) struct EndedToken {
     pub spares_leases: bool,
 }
 
-/// What a restore changes in its snapshot.
+/// Differences between a snapshot and the state after its restore.
 #[derive(Default)]
 pub(super) struct Differences {
     /// Rows that get their present value.

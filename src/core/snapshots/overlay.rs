@@ -59,7 +59,7 @@ impl<'a> OverlayUpload<'a> {
         Ok(())
     }
 
-    /// Gives the row `target(key)` the present state of each of `keys`.
+    /// Copies the present state of each of `keys` to the row `target(key)`.
     async fn copy(&mut self, keys: &[RowKey], target: fn(&RowKey) -> RowKey) -> Result<(), EngineError> {
         for page in keys.chunks(PAGE_ROWS) {
             let copied = self.add(|present, restored| {

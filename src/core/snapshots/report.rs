@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 /// Maximum number of paths in a message.
 const NAMED_MAX: usize = 20;
 
-/// What a restore has changed about access and keys.
+/// Effects of a restore on access and keys.
 #[derive(Default)]
 pub(super) struct RestoreReport {
     /// Paths of deleted users, roles and policies that exist again.

@@ -56,7 +56,7 @@ const OTHER_CLUSTER: &str = "The snapshot has this cluster's keys, but another c
 const EXACT: &str = "Tokens, secret IDs and certificates that were revoked since the snapshot are valid again, and newer leases are \
                      forgotten.";
 
-/// What a restored cluster holds back in external systems.
+/// Work in external systems that a restored cluster postpones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestoreHold {
     /// After another cluster's snapshot: scheduled rotations, and the expiry of its leases.

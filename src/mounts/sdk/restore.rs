@@ -1,4 +1,4 @@
-//! What the restore of a cluster's own snapshot does with a row that has changed since. A plain copy would revive what was revoked.
+//! Rules for rows that have changed since a cluster's own snapshot. A plain copy would revive revoked credentials.
 
 /// The rule for a row.
 #[derive(Clone, Copy, Debug)]

@@ -68,7 +68,7 @@ pub struct VoterReport {
     pub name: String,
     /// Whether it could be promoted.
     pub rehearsal: Rehearsal,
-    /// Its measurements.
+    /// The voter's measurements.
     pub measurements: Measurements,
 }
 

@@ -37,7 +37,7 @@ pub enum RekeyTarget {
 
 const KEPT: &str = "The root key was kept, so the former keys and an earlier backup still open later backups";
 
-/// What a rekey does with the root key.
+/// Whether a rekey replaces the root key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum RootKeyChoice {
     Keep,
