@@ -79,6 +79,10 @@ impl ApiCall {
         self.keeps_digits = true;
         self
     }
+    /// Returns the body as JSON text.
+    pub fn body_text(&self) -> Option<String> {
+        self.body.as_ref().map(|body| digits::in_json(&body.to_string()))
+    }
     /// Returns the body of this call's response if it is a JSON object.
     pub fn parse(&self, response: &ApiResponse) -> Option<Map<String, Value>> {
         response.json().map(|object| if self.keeps_digits { digits::marked(&response.body, object) } else { object })

@@ -353,7 +353,7 @@ impl Client {
     }
 
     fn attempt(&self, call: &ApiCall, url: &str) -> Result<ApiResponse, CallError> {
-        let body = call.body.as_ref().map(Value::to_string).unwrap_or_default();
+        let body = call.body_text().unwrap_or_default();
         let response = self.pass(call.method, &url[self.connection.address.len()..], self.headers(call), body.as_bytes())?;
         if let Some((_, time)) = response.headers.iter().find(|(name, _)| name == RETAINED_UNTIL_HEADER) {
             self.notices.retained_until.get_or_init(|| String::from_utf8_lossy(time).into_owned());

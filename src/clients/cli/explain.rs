@@ -29,8 +29,8 @@ pub fn curl(call: &ApiCall, url: &str, headers: &[(String, String)], skips_verif
     for (name, value) in headers {
         line.push_str(&format!(" -H {}", quoted(&format!("{name}: {value}"))));
     }
-    if let Some(body) = &call.body {
-        line.push_str(&format!(" -d {}", single_quoted(&body.to_string())));
+    if let Some(body) = call.body_text() {
+        line.push_str(&format!(" -d {}", single_quoted(&body)));
     }
     let is_plain = url.chars().all(|c| c.is_ascii_alphanumeric() || "-_.~/:%@+,=".contains(c));
     format!("{line} {}", if is_plain { url.to_owned() } else { quoted(url) })

@@ -9,6 +9,7 @@ use std::io::Read;
 use serde_json::{Map, Value};
 
 use super::failure::Failure;
+use super::output::digits;
 use coffer_types::{json_object, text};
 
 /// Parses key-value arguments into a JSON object.
@@ -59,7 +60,7 @@ pub fn query(args: &[String], stdin: &mut dyn Read) -> Result<Vec<(String, Strin
 }
 
 fn plain(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+    value.as_str().map_or_else(|| digits::in_json(&value.to_string()), |text| digits::of(text).unwrap_or(text).to_owned())
 }
 
 fn add(members: &mut Map<String, Value>, key: &str, value: Value) {
@@ -79,7 +80,8 @@ fn merge(members: &mut Map<String, Value>, text: &str) -> Result<(), String> {
     match serde_json::from_str(text) {
         Ok(Value::Object(_)) => {
             // Use the server's parser, so that no digit and no duplicate key is lost.
-            members.extend(json_object::parse(text.as_bytes()).map_err(|error| error.to_string())?);
+            let object = json_object::parse(text.as_bytes()).map_err(|error| error.to_string())?;
+            members.extend(digits::marked(text.as_bytes(), object));
             Ok(())
         }
         Ok(_) => Err("the JSON is not an object".to_owned()),

@@ -1,14 +1,14 @@
-//! Numbers of stored JSON that a [`Value`] would round or spell differently: `1234567890123456.78`, `1.10`, integers beyond 64 bits.
+//! Numbers of JSON that a [`Value`] would round or spell differently: `1234567890123456.78`, `1.10`, integers beyond 64 bits.
 //!
-//! Requests cannot store such numbers; a move from Vault does. Not here: numbers of requests (`json_object`).
+//! Secrets keep them. Not here: the limits of requests (`json_object`).
 
 use std::fmt;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Number, Value};
 
 /// Copy of a JSON object in which each such number is a string with its text. A change of the object must be applied to the copy too.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExactNumbers(pub Box<Map<String, Value>>);
 
 impl fmt::Debug for ExactNumbers {
@@ -36,6 +36,11 @@ impl ExactNumbers {
     #[must_use]
     pub fn inside(self, field: &str) -> Self {
         Self(Box::new(Map::from_iter([(field.to_owned(), Value::Object(*self.0))])))
+    }
+
+    /// Returns the numbers of the object in `field`.
+    pub fn of_field(&self, field: &str) -> Option<Self> {
+        Some(Self(Box::new(self.0.get(field)?.as_object()?.clone())))
     }
 
     /// Serializes `object` with these numbers.
@@ -79,7 +84,7 @@ fn quote_inexact(json: &[u8]) -> Vec<u8> {
 
 fn write(value: &Value, exact: &Value, json: &mut String) {
     match (value, exact) {
-        (Value::Number(_), Value::String(text)) => json.push_str(text),
+        (Value::Number(number), Value::String(text)) if text.parse::<Number>().is_ok_and(|parsed| parsed == *number) => json.push_str(text),
         (Value::Array(items), Value::Array(_)) => {
             json.push('[');
             for (index, item) in items.iter().enumerate() {

@@ -1,6 +1,6 @@
 //! Integers of a JSON body. Those beyond 64 bits would be stored as rounded floats, and are often identifiers, so they are rejected.
 //!
-//! Fractions and exponents are floats for every JSON parser (RFC 8259, section 6), and are rounded to the nearest one.
+//! Fractions and exponents are floats for every JSON parser (RFC 8259, section 6), and only secrets keep their digits (`exact_numbers`).
 //! Not here: whether the text is JSON (`json_object` has parsed it before).
 
 /// Checks all integers of `json`, which is well-formed.

@@ -430,6 +430,7 @@ impl Harness {
             connection: self.connection.clone(),
             upload: None,
             snapshot: None,
+            exact_numbers: None,
         };
         let request = route.without_undeclared_fields(&request).unwrap_or(request);
         let mut call = Call {

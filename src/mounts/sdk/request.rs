@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::{ByteStream, Captures, Entity, Mount, Route};
 use coffer_types::point_in_time::AT_HEADER;
-use coffer_types::{Accessor, ApiPath, NamespaceId, RequestId, Secret, Timestamp, Ttl, parse_lenient_bool};
+use coffer_types::{Accessor, ApiPath, ExactNumbers, NamespaceId, RequestId, Secret, Timestamp, Ttl, parse_lenient_bool};
 
 /// Operation of a request. `Update` becomes `Create` if the existence check reports that the object does not exist.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -261,6 +261,8 @@ pub struct Request {
     pub headers_only: bool,
     /// Fields from the body, or from the query of a read.
     pub data: FieldData,
+    /// Numbers of `data` as the client has written them.
+    pub exact_numbers: Option<ExactNumbers>,
     /// `X-Vault-Token`, or a bearer token.
     pub token: Option<Secret<String>>,
     /// `X-Vault-Wrap-TTL`.
@@ -291,6 +293,7 @@ impl Request {
             connection: ClientConnection::default(),
             upload: None,
             snapshot: None,
+            exact_numbers: None,
         }
     }
 

@@ -20,7 +20,7 @@ use coffer_shipping::page_hashes::{Differences, FAN_OUT, PageHashes, PartHash};
 use coffer_shipping::{AuditReport, AuditTrial};
 use coffer_state_machine::{DrState, HistoryRange, Op, PageId, decode_dr_state, encode_dr_state};
 use coffer_types::condition::Condition;
-use coffer_types::{Generation, HistoryHash, Position, RowKey, Scope, Secret, SetId, Timestamp, Ttl, WalIndex, release};
+use coffer_types::{ExactNumbers, Generation, HistoryHash, Position, RowKey, Scope, Secret, SetId, Timestamp, Ttl, WalIndex, release};
 
 /// An error for a message that this version cannot decode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -310,7 +310,7 @@ pub(super) fn primary_call(call: PrimaryWriteRequest) -> wire::PrimaryCall {
         request_id: call.request_id,
         operation: operation.into(),
         path: call.path,
-        data: json(&call.data),
+        data: call.exact_numbers.and_then(|exact| exact.render(&call.data).ok()).map_or_else(|| json(&call.data), Into::into),
         namespace: call.namespace,
         policies: call.policies,
         display_name: call.display_name,
@@ -335,10 +335,12 @@ pub(super) fn read_primary_call(call: wire::PrimaryCall) -> Result<PrimaryWriteR
     let wanted = call.operation();
     let found = OPERATIONS.iter().find(|(_, theirs)| *theirs == wanted);
     let condition = |header: &str| header.split_once(": ").and_then(|(name, value)| Condition::of_header(name, value));
+    let data = read_json(&call.data)?;
     Ok(PrimaryWriteRequest {
+        exact_numbers: ExactNumbers::find(&call.data, &data),
         condition: call.condition.map(|header| condition(&header).ok_or(WireError("unknown condition"))).transpose()?,
         operation: found.ok_or(WireError("unknown operation"))?.0,
-        data: read_json(&call.data)?,
+        data,
         request_id: call.request_id,
         path: call.path,
         namespace: call.namespace,
@@ -495,6 +497,7 @@ mod tests {
                 approval: Some(Approval { operation: "create".into(), mount_accessor: "kv_1".into(), approvers: vec!["b".into()] }),
                 offer: Offer { confirms: true, proves_primacy: false },
                 condition: Some(Condition::Unchanged("a.b".into())),
+                exact_numbers: None,
             };
             assert!(read_primary_call(primary_call(call.clone())).unwrap() == call);
         }

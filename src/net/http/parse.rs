@@ -16,7 +16,8 @@ use super::{form, ocsp};
 use coffer_core::{RawRequest, takes_snapshot};
 use coffer_sdk::{ByteStream, ClientConnection, FieldData, Operation, Request, SnapshotSource};
 use coffer_types::limits::TOKEN_BYTES_MAX;
-use coffer_types::{ApiPath, PathError, RequestId, Secret, Ttl, json_object, parse_bool};
+use coffer_types::text::strip_bom;
+use coffer_types::{ApiPath, ExactNumbers, PathError, RequestId, Secret, Ttl, json_object, parse_bool};
 
 /// The request line: enough to decide which node serves the request.
 #[derive(Clone, Debug)]
@@ -137,6 +138,7 @@ pub fn request(id: RequestId, head: &RequestHead, raw: &RawRequest) -> Result<Re
         namespace,
         path,
         headers_only: raw.method == "HEAD",
+        exact_numbers: ExactNumbers::find(&strip_bom(&raw.body), &data),
         data: FieldData(data),
         token: token(raw)?,
         wrap_ttl: wrap_ttl(raw)?,

@@ -1,4 +1,5 @@
-//! Numbers that a [`Value`] would round, on their way from a response to the output: each is a text that begins with a mark.
+//! Numbers that a [`Value`] would round, on their way from a response to the output, or from a file to a request:
+//! each is a text that begins with a mark.
 
 use std::sync::LazyLock;
 

@@ -16,7 +16,7 @@ use crate::base::keys;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_crypto::entropy::{Entropy, random_uuid};
 use coffer_sdk::{ClientConnection, EngineError, FieldData, Request};
-use coffer_types::{ApiPath, NamespaceId, RequestId, Secret, Timestamp, Ttl};
+use coffer_types::{ApiPath, ExactNumbers, NamespaceId, RequestId, Secret, Timestamp, Ttl};
 pub(crate) use tally::{Tally, describe, is_member};
 
 /// Maximum number of pending requests of one client in a namespace: each stores a body.
@@ -74,6 +74,8 @@ pub(crate) struct Payload {
     pub(crate) headers: BTreeMap<String, Vec<String>>,
     pub(crate) wrap_ttl: Option<Ttl>,
     pub(crate) data: Map<String, Value>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) exact_numbers: Option<ExactNumbers>,
 }
 
 impl Payload {
@@ -85,6 +87,7 @@ impl Payload {
             headers: request.headers.clone(),
             wrap_ttl: request.wrap_ttl,
             data: request.data.0.clone(),
+            exact_numbers: request.exact_numbers.clone(),
         })
     }
 
@@ -93,6 +96,7 @@ impl Payload {
         let path = ApiPath::parse(path).map_err(|error| EngineError::Internal(error.to_string()))?;
         Ok(Request {
             data: FieldData(self.data),
+            exact_numbers: self.exact_numbers,
             token: Some(Secret::new(self.token)),
             wrap_ttl: self.wrap_ttl,
             headers: self.headers,

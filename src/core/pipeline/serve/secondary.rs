@@ -113,6 +113,7 @@ impl Pipeline {
             path,
             headers_only: false,
             data: FieldData(call.data),
+            exact_numbers: call.exact_numbers,
             token: None,
             wrap_ttl: call.wrap_ttl,
             headers: headers.map(|(name, value)| (name.to_owned(), vec![value])).collect(),

@@ -280,6 +280,7 @@ async fn retry_while_restarting(test: &TestCore, path: &str) -> Result<crate::ba
 fn call(path: &str, policies: &[&str]) -> PrimaryWriteRequest {
     PrimaryWriteRequest {
         condition: None,
+        exact_numbers: None,
         request_id: "r".to_owned(),
         operation: Operation::Update,
         path: path.to_owned(),

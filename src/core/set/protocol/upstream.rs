@@ -25,7 +25,7 @@ use coffer_shipping::AuditTrialResult;
 use coffer_types::condition::Condition;
 use coffer_types::limits::TOKEN_BYTES_MAX;
 use coffer_types::release::Release;
-use coffer_types::{Accessor, NamespaceId, Position, Timestamp, Ttl, WalIndex};
+use coffer_types::{Accessor, ExactNumbers, NamespaceId, Position, Timestamp, Ttl, WalIndex};
 
 /// Marks a forwarded request, which is never forwarded again. A client that sends the header affects only its own request.
 pub const FORWARDED_HEADER: &str = "x-coffer-forwarded";
@@ -91,6 +91,8 @@ pub struct PrimaryWriteRequest {
     pub path: String,
     /// The fields of the request.
     pub data: Map<String, Value>,
+    /// Numbers of `data` as the client has written them.
+    pub exact_numbers: Option<ExactNumbers>,
     /// Id of the namespace that has the caller's policies; empty for root.
     pub namespace: String,
     /// Names of the caller's policies.
@@ -125,6 +127,7 @@ impl PrimaryWriteRequest {
             operation: request.operation,
             path: request.path.to_string(),
             data: request.data.0.clone(),
+            exact_numbers: request.exact_numbers.clone(),
             namespace: if caller.namespace.is_root() { String::new() } else { caller.namespace.to_string() },
             policies: caller.policies.clone(),
             display_name: caller.display_name.clone(),
@@ -181,6 +184,7 @@ impl PrimaryWriteRequest {
             operation: Operation::Update,
             path: path.to_owned(),
             data,
+            exact_numbers: None,
             namespace: String::new(),
             policies: Vec::new(),
             display_name: String::new(),

@@ -23,21 +23,21 @@ impl SecretData {
     }
 
     /// Applies a JSON merge patch (RFC 7396).
-    pub(super) fn patch(&mut self, change: &Map<String, Value>) {
-        merge(&mut self.fields, change);
-        if let Some(exact) = &mut self.exact_numbers {
-            merge(&mut exact.0, change);
-        }
+    pub(super) fn patch(&mut self, change: &Self) {
+        let mut spelled = self.spelled().clone();
+        merge(&mut spelled, change.spelled());
+        merge(&mut self.fields, &change.fields);
+        self.exact_numbers = (spelled != self.fields).then(|| ExactNumbers(Box::new(spelled)));
     }
 
-    /// Replaces all fields. A field whose value stays the same keeps the digits of its numbers.
-    pub(super) fn replace(&mut self, fields: &Map<String, Value>) {
+    /// Replaces all fields. A field whose value stays the same keeps the digits of its numbers, unless `new` has its own.
+    pub(super) fn replace(&mut self, new: Self) {
         let spelled = |(name, value): (&String, &Value)| {
             let kept = self.spelled().get(name).filter(|_| self.fields.get(name) == Some(value));
             (name.clone(), kept.unwrap_or(value).clone())
         };
-        self.exact_numbers = Some(ExactNumbers(Box::new(fields.iter().map(spelled).collect())));
-        self.fields.clone_from(fields);
+        self.exact_numbers = Some(ExactNumbers(Box::new(new.spelled().iter().map(spelled).collect())));
+        self.fields = new.fields;
     }
 
     /// Returns the fields with each number that a float can't hold as its text.
@@ -47,19 +47,16 @@ impl SecretData {
 
     /// Returns the content of the row.
     pub(super) fn into_row(self) -> Result<Secret<Vec<u8>>, EngineError> {
-        match self.exact_numbers {
-            Some(exact) => secret_row(exact.render(&self.fields).map(String::into_bytes)),
-            None => row_of(&self.fields),
-        }
+        row_of(&self.fields, self.exact_numbers)
     }
 }
 
-/// Returns the content of the row of a secret in a request.
-pub(super) fn row_of(fields: &Map<String, Value>) -> Result<Secret<Vec<u8>>, EngineError> {
-    secret_row(serde_json::to_vec(fields))
-}
-
-fn secret_row(json: serde_json::Result<Vec<u8>>) -> Result<Secret<Vec<u8>>, EngineError> {
+/// Returns the content of the row of a secret.
+pub(super) fn row_of(fields: &Map<String, Value>, exact_numbers: Option<ExactNumbers>) -> Result<Secret<Vec<u8>>, EngineError> {
+    let json = match exact_numbers {
+        Some(exact) => exact.render(fields).map(String::into_bytes),
+        None => serde_json::to_vec(fields),
+    };
     json.map(Secret::new).map_err(|_| EngineError::Internal("a secret cannot be serialized".to_owned()))
 }
 

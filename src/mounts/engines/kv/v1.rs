@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 use super::search::{self, SearchableSecret};
-use super::secret_data::SecretData;
+use super::secret_data::{SecretData, row_of};
 use super::walk::Layout;
 use super::{PLAIN, as_folder, plain_name, v1_upgrade};
 use coffer_sdk::Handler::SyncHandler;
@@ -58,7 +58,7 @@ fn write(_: &KvV1, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, 
     if call.data().0.is_empty() {
         return Err(EngineError::invalid("missing data fields"));
     }
-    storage.put_json(&plain_name(call.path), &call.data().0);
+    storage.put(&plain_name(call.path), row_of(&call.data().0, call.request.exact_numbers.clone())?);
     Ok(Reply::empty())
 }
 

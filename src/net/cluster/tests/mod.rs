@@ -488,6 +488,7 @@ fn a_write() -> PrimaryWriteRequest {
         entity_id: String::new(),
         entity_epoch: None,
         condition: None,
+        exact_numbers: None,
         portable_key: None,
         accessor: String::new(),
         remote: String::new(),

@@ -97,6 +97,10 @@ fn given_value<'c>(call: &'c Call<'_>) -> Result<&'c Map<String, Value>, EngineE
     }
 }
 
+fn given_numbers(call: &Call<'_>) -> Option<ExactNumbers> {
+    call.request.exact_numbers.as_ref()?.of_field("data")
+}
+
 /// `POST data/:path`.
 pub(super) fn write(call: &Call<'_>, storage: &mut Storage<'_>, path: &str) -> Result<Reply, EngineError> {
     let value = given_value(call)?;
@@ -109,10 +113,10 @@ pub(super) fn write(call: &Call<'_>, storage: &mut Storage<'_>, path: &str) -> R
             let version = number.as_u64().and_then(|number| record.version(number)).filter(|(_, version)| version.is_readable(call.now));
             let (number, _) = version.ok_or_else(|| EngineError::invalid("digits_of_version must be the number of a readable version"))?;
             let mut secret = value_of(storage, path, &record, number)?;
-            secret.replace(value);
+            secret.replace(SecretData { fields: value.clone(), exact_numbers: given_numbers(call) });
             secret.into_row()?
         }
-        None => row_of(value)?,
+        None => row_of(value, given_numbers(call))?,
     };
     Ok(add(call, storage, path, record, &config, row))
 }
@@ -129,7 +133,7 @@ pub(super) fn patch(call: &Call<'_>, storage: &mut Storage<'_>, path: &str) -> R
     }
     record.check_cas(cas, &config).map_err(EngineError::invalid)?;
     let mut value = value_of(storage, path, &record, number)?;
-    value.patch(change);
+    value.patch(&SecretData { fields: change.clone(), exact_numbers: given_numbers(call) });
     Ok(add(call, storage, path, record, &config, value.into_row()?))
 }
 
