@@ -7,7 +7,7 @@ use nix::net::if_::InterfaceFlags;
 use serde_json::Value;
 
 use coffer_template::addresses::{DIALECT, InterfaceAddress};
-use coffer_template::{Delimiters, Host, Template};
+use coffer_template::{Delimiters, Host, OnMissingKey, Template};
 
 /// Fills in the template of an address, if it has one.
 ///
@@ -25,7 +25,8 @@ fn fill(address: &str, interfaces: fn() -> Result<Vec<InterfaceAddress>, String>
     let template = Template::parse(address, &Delimiters::default(), &DIALECT).map_err(|why| error(&why))?;
     // An IPv6 address before a port needs brackets.
     let has_port = address.contains("}}:");
-    let filled = template.render_text(&mut Machine { interfaces, has_port }, &Value::Null, true).map_err(|why| error(&why))?;
+    let filled =
+        template.render_text(&mut Machine { interfaces, has_port }, &Value::Null, OnMissingKey::Fail).map_err(|why| error(&why))?;
     Ok(filled.trim().to_owned())
 }
 

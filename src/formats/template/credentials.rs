@@ -110,7 +110,9 @@ mod tests {
         let entropy = SeededEntropy::new(1);
         let mut host = CredentialHost { now: Timestamp(1_714_550_400_123), entropy: &entropy };
         let template = parse(text).map_err(|error| error.to_string())?;
-        template.render_text(&mut host, &json!({"RoleName": "readonly-app", "Type": "STS"}), true).map_err(|error| error.to_string())
+        template
+            .render_text(&mut host, &json!({"RoleName": "readonly-app", "Type": "STS"}), crate::OnMissingKey::Fail)
+            .map_err(|error| error.to_string())
     }
 
     #[test]

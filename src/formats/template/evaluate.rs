@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 use super::functions::sprig::collections::changes_its_map;
 use super::functions::{Callee, is_true, show, text};
 use super::parser::{Branch, Command, DEPTH_MAX, Node, Operand, Pipeline, Program};
-use super::{Host, Limits, SourceLocation, TemplateError};
+use super::{Host, Limits, OnMissingKey, SourceLocation, TemplateError};
 
 /// Bytes of a value that count as one step.
 const STEP_BYTES: usize = 1024;
@@ -15,12 +15,12 @@ pub fn render(
     program: &Program,
     host: &mut dyn Host,
     data: &Value,
-    fails_on_missing_key: bool,
+    on_missing_key: OnMissingKey,
     limits: Limits,
 ) -> Result<String, TemplateError> {
     let variables = vec![("$".to_owned(), data.clone())];
     let (out, scratch) = (String::new(), Map::new());
-    let mut run = Run { program, host, fails_on_missing_key, limits, variables, scratch, out, steps: 0, depth: 0 };
+    let mut run = Run { program, host, on_missing_key, limits, variables, scratch, out, steps: 0, depth: 0 };
     run.walk(&program.body, data)?;
     Ok(run.out)
 }
@@ -28,7 +28,7 @@ pub fn render(
 struct Run<'r> {
     program: &'r Program,
     host: &'r mut dyn Host,
-    fails_on_missing_key: bool,
+    on_missing_key: OnMissingKey,
     limits: Limits,
     variables: Vec<(String, Value)>,
     /// Values of `scratch`.
@@ -68,6 +68,9 @@ impl<'r> Run<'r> {
                     let value = self.pipeline(pipe, dot)?;
                     if pipe.variables.is_empty() {
                         let location = pipe.commands.first().map(|command| command.location).unwrap_or_default();
+                        if value.is_null() && self.on_missing_key == OnMissingKey::FailIfPrinted {
+                            return Err(TemplateError::at(location, "this key has no value: correct its name, or give it a default"));
+                        }
                         let text = self.host.print(show(&value)).map_err(|why| TemplateError::at(location, why))?;
                         self.out.push_str(&text);
                     }
@@ -314,14 +317,15 @@ impl<'r> Run<'r> {
                     Some(member) => member,
                     None => {
                         let why = self.host.explain_missing_field(members, name);
-                        let why = why.or_else(|| self.fails_on_missing_key.then(|| format!("map has no entry for key {name:?}")));
+                        let why = why
+                            .or_else(|| (self.on_missing_key == OnMissingKey::Fail).then(|| format!("map has no entry for key {name:?}")));
                         match why {
                             Some(why) => return Err(TemplateError::at(location, why)),
                             None => &Value::Null,
                         }
                     }
                 },
-                Value::Null if self.fails_on_missing_key => {
+                Value::Null if self.on_missing_key == OnMissingKey::Fail => {
                     return Err(TemplateError::at(location, format!("nil data; no entry for key {name:?}")));
                 }
                 Value::Null => value,

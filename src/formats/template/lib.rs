@@ -63,6 +63,17 @@ pub struct Dialect {
     pub limits: Limits,
 }
 
+/// The effect of a key that a map lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnMissingKey {
+    /// The value is empty, and printed as `<no value>`.
+    Print,
+    /// The value is empty for conditions and functions, and an error if it is printed.
+    FailIfPrinted,
+    /// An error.
+    Fail,
+}
+
 /// Limits of one template.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
@@ -138,12 +149,12 @@ impl Template {
         self.program.functions.iter().map(String::as_str)
     }
 
-    /// Renders the template with `data` as its dot. A missing key is `<no value>`, or an error.
+    /// Renders the template with `data` as its dot.
     ///
     /// # Errors
     /// The first call that fails, or a limit that is exceeded.
-    pub fn render(&self, host: &mut dyn Host, data: &Value, fails_on_missing_key: bool) -> Result<Vec<u8>, TemplateError> {
-        let text = evaluate::render(&self.program, host, data, fails_on_missing_key, self.limits)?;
+    pub fn render(&self, host: &mut dyn Host, data: &Value, on_missing_key: OnMissingKey) -> Result<Vec<u8>, TemplateError> {
+        let text = evaluate::render(&self.program, host, data, on_missing_key, self.limits)?;
         Ok(bytes::bytes_of(&text).into_owned())
     }
 
@@ -151,8 +162,8 @@ impl Template {
     ///
     /// # Errors
     /// Also if the output is not UTF-8.
-    pub fn render_text(&self, host: &mut dyn Host, data: &Value, fails_on_missing_key: bool) -> Result<String, TemplateError> {
-        let bytes = self.render(host, data, fails_on_missing_key)?;
+    pub fn render_text(&self, host: &mut dyn Host, data: &Value, on_missing_key: OnMissingKey) -> Result<String, TemplateError> {
+        let bytes = self.render(host, data, on_missing_key)?;
         String::from_utf8(bytes).map_err(|_| TemplateError::at(SourceLocation { line: 1, column: 1 }, "the output is not valid UTF-8"))
     }
 }

@@ -105,7 +105,7 @@ impl Evaluator {
                     data[key] = self.history[key].clone();
                 }
                 let mut host = CredentialHost { now: SystemClock.now(), entropy: &OsEntropy };
-                template.render_text(&mut host, &data, true).map(Value::from).map_err(|error| {
+                template.render_text(&mut host, &data, coffer_template::OnMissingKey::Fail).map(Value::from).map_err(|error| {
                     self.redactor.add(&data);
                     anyhow!("template: {}", self.redactor.redact(&error.to_string()))
                 })

@@ -137,8 +137,8 @@ pub const STANZAS: &[StanzaKeys] = &[
             key("backup", "false", "Keeps the previous file as `DESTINATION.bak`"),
             key(
                 "error_on_missing_key",
-                "false",
-                "Fails if a key is missing. Recommended: by default, a missing key is printed as `<no value>`",
+                "",
+                "`true` fails at any missing key, and `false` prints it as `<no value>`. Default: only printing it fails",
             ),
             key("left_delimiter", "{{", "Start of an action"),
             key("right_delimiter", "}}", "End of an action"),
@@ -155,7 +155,11 @@ pub const STANZAS: &[StanzaKeys] = &[
         keys: &[
             key("source", "", "File with the template. Either `source` or `contents` is required"),
             key("contents", "", "Text of the template"),
-            key("error_on_missing_key", "false", "Fails if a key is missing"),
+            key(
+                "error_on_missing_key",
+                "",
+                "`true` fails at any missing key, and `false` prints it as `<no value>`. Default: only printing it fails",
+            ),
             key("function_denylist", "", "Functions that the template must not call"),
             key("function_blacklist", "", "The same"),
             key("left_delimiter", "{{", "Start of an action"),

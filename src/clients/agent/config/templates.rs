@@ -8,8 +8,8 @@ use serde_json::Value;
 
 use super::{mode, owner};
 use crate::file::Owner;
-use coffer_config_file::{ConfigError, Stanza, StanzaReader, unknown};
-use coffer_template::Delimiters;
+use coffer_config_file::{ConfigError, Stanza, StanzaReader, Warnings};
+use coffer_template::{Delimiters, OnMissingKey};
 
 /// Default time limit of a command.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
@@ -22,7 +22,7 @@ pub struct TemplateConfig {
     /// Delimiters of actions.
     pub delimiters: Delimiters,
     /// Whether a missing key is an error.
-    pub fails_on_missing_key: bool,
+    pub on_missing_key: OnMissingKey,
     /// Patterns of functions that the template must not call.
     pub denied_functions: Vec<String>,
     /// Destination of the output.
@@ -118,7 +118,11 @@ pub fn read(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Te
         left: fields.text("left_delimiter")?.unwrap_or(standard.left),
         right: fields.text("right_delimiter")?.unwrap_or(standard.right),
     };
-    let fails_on_missing_key = fields.flag("error_on_missing_key")?.unwrap_or(false);
+    let on_missing_key = match fields.flag("error_on_missing_key")? {
+        None => OnMissingKey::FailIfPrinted,
+        Some(true) => OnMissingKey::Fail,
+        Some(false) => OnMissingKey::Print,
+    };
     let denied_functions = [fields.texts("function_denylist")?, fields.texts("function_blacklist")?].concat();
     if let Some(field) = block.fields.iter().find(|field| field.name == "error_fatal")
         && fields.flag("error_fatal")? == Some(false)
@@ -149,7 +153,7 @@ pub fn read(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Te
     for inner in block.blocks.iter().filter(|inner| inner.name != "exec" || block.name == "env_template") {
         warnings.push(unknown(file, &inner.name, inner.line));
     }
-    Ok(TemplateConfig { source, delimiters, fails_on_missing_key, denied_functions, output })
+    Ok(TemplateConfig { source, delimiters, on_missing_key, denied_functions, output })
 }
 
 /// `exec { command timeout }`, or the older `command` and `command_timeout`.

@@ -296,7 +296,7 @@ fn render(
     };
     let mut sources =
         TemplateSources { secrets, reuse, reused: HashSet::new(), rendered, sandbox, threshold, extra_files: BTreeMap::new() };
-    let text = ready.template.render(&mut sources, &Value::Null, ready.stanza.fails_on_missing_key);
+    let text = ready.template.render(&mut sources, &Value::Null, ready.stanza.on_missing_key);
     (text.map(|text| (text, sources.extra_files)).map_err(|error| format!("{}:{error}", ready.origin)), sources.reused)
 }
 

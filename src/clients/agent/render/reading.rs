@@ -200,7 +200,10 @@ mod tests {
                 extra_files: BTreeMap::new(),
             };
             let template = Template::parse(&text, &Delimiters::default(), &DIALECT).unwrap();
-            template.render(&mut sources, &Value::Null, false).map(|text| (text, sources.extra_files)).map_err(|error| error.to_string())
+            template
+                .render(&mut sources, &Value::Null, coffer_template::OnMissingKey::Print)
+                .map(|text| (text, sources.extra_files))
+                .map_err(|error| error.to_string())
         };
         std::fs::write(folder.path().join("log"), "old\n").unwrap();
         let keystore = r#"{{ base64Decode "/u3+7Q==" | writeToFile "DIR/store" "" "" "0600" }}"#;

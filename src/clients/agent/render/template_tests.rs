@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::functions::DIALECT;
 use coffer_template::functions::{text, time};
-use coffer_template::{Delimiters, Host, Template};
+use coffer_template::{Delimiters, Host, OnMissingKey, Template};
 use coffer_types::Timestamp;
 
 /// A server with a few secrets.
@@ -41,7 +41,9 @@ impl Host for FakeHost {
 
 pub(super) fn render(text: &str, is_strict: bool) -> Result<String, String> {
     let template = Template::parse(text, &Delimiters::default(), &DIALECT).map_err(|error| error.to_string())?;
-    template.render_text(&mut FakeHost, &Value::Null, is_strict).map_err(|error| error.to_string())
+    template
+        .render_text(&mut FakeHost, &Value::Null, if is_strict { OnMissingKey::Fail } else { OnMissingKey::Print })
+        .map_err(|error| error.to_string())
 }
 
 #[track_caller]
@@ -153,7 +155,7 @@ fn functions_return_the_expected_results() {
 fn custom_delimiters_leave_braces_unchanged() {
     let delimiters = Delimiters { left: "<<".into(), right: ">>".into() };
     let template = Template::parse("{{ .x }} << env \"HOME\" >>", &delimiters, &DIALECT).unwrap();
-    assert_eq!(template.render_text(&mut FakeHost, &Value::Null, false).as_deref(), Ok("{{ .x }} /root"));
+    assert_eq!(template.render_text(&mut FakeHost, &Value::Null, OnMissingKey::Print).as_deref(), Ok("{{ .x }} /root"));
 }
 
 #[test]

@@ -66,7 +66,9 @@ impl MarkedText {
             return Err("control characters are not allowed".to_owned());
         }
         let mut host = MarkingHost { inner: host, printed: Vec::new() };
-        let text = parse(template).and_then(|template| template.render_text(&mut host, data, true)).map_err(|error| error.to_string())?;
+        let text = parse(template)
+            .and_then(|template| template.render_text(&mut host, data, coffer_template::OnMissingKey::Fail))
+            .map_err(|error| error.to_string())?;
         Ok(Self { text, printed: host.printed })
     }
 

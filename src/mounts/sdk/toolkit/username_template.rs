@@ -60,7 +60,8 @@ pub fn generate_by(field: &str, template: &str, max: usize, context: UsernameCon
     }
     let render = || {
         let mut host = CredentialHost { now: context.now, entropy: context.entropy };
-        let name = template.render_text(&mut host, &data, true).map_err(|error| format!("{field}:{error}"))?;
+        let name =
+            template.render_text(&mut host, &data, coffer_template::OnMissingKey::Fail).map_err(|error| format!("{field}:{error}"))?;
         // How Go prints what a format has no value for.
         if name.contains("%!") {
             return Err(format!("{field}: the format of a printf does not fit its values"));
