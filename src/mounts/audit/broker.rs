@@ -19,6 +19,8 @@ pub struct AuditHealth {
     pub failing: BTreeMap<String, String>,
     /// Reports whether all devices have failed, apart from those with a filter: then requests are refused.
     pub is_total: bool,
+    /// Reports whether there are devices, and each has a filter.
+    pub lacks_fallback: bool,
 }
 
 /// All enabled devices.
@@ -62,7 +64,8 @@ impl Broker {
         let has_filter = |device: &Device| matches!(*device.selection, Selection::Filter(_));
         let are_all_filtered = devices.values().all(has_filter);
         let mut needed = devices.iter().filter(|(_, device)| are_all_filtered || !has_filter(device));
-        AuditHealth { is_total: !failing.is_empty() && needed.all(|(path, _)| failing.contains_key(path)), failing }
+        let is_total = !failing.is_empty() && needed.all(|(path, _)| failing.contains_key(path));
+        AuditHealth { is_total, failing, lacks_fallback: are_all_filtered && !devices.is_empty() }
     }
 
     /// Paths of all devices.
@@ -91,14 +94,14 @@ impl Broker {
     }
 }
 
-/// Writes the record of `event` to the `devices` that select it, and to the fallback if none of them has written it. Without such
-/// devices, nothing is logged or refused.
+/// Writes the record of `event` to the `devices` that select it, and to the fallback if none of them has written it. Returns `false`
+/// if there are devices, but none for this record.
 ///
 /// # Errors
 /// If there are such devices and all of them failed.
-pub async fn log(devices: &DeviceMap, event: &Event<'_>) -> Result<(), AuditError> {
+pub async fn log(devices: &DeviceMap, event: &Event<'_>) -> Result<bool, AuditError> {
     if devices.is_empty() {
-        return Ok(());
+        return Ok(true);
     }
     let began = Instant::now();
     let mut taken = write(devices, event, |selection| selection.includes(event)).await;
@@ -108,7 +111,7 @@ pub async fn log(devices: &DeviceMap, event: &Event<'_>) -> Result<(), AuditErro
     let name = if event.phase == Phase::Request { metrics::LOG_REQUEST } else { metrics::LOG_RESPONSE };
     ::metrics::histogram!(name).record(coffer_telemetry::millis(began.elapsed()));
     if taken.is_empty() || taken.contains(&true) {
-        return Ok(());
+        return Ok(!taken.is_empty());
     }
     let counter = if event.phase == Phase::Request { metrics::LOG_REQUEST_FAILURE } else { metrics::LOG_RESPONSE_FAILURE };
     ::metrics::counter!(counter).increment(1);

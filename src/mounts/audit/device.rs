@@ -149,6 +149,7 @@ mod tests {
             connection: ClientConnection::default(),
             upload: None,
             snapshot: None,
+            exact_numbers: None,
         };
         let (headers, caller) = (BTreeMap::new(), Caller::default());
         let event = Event::new(Phase::Request, Timestamp(0), &request, &headers, Operation::Read, &caller);

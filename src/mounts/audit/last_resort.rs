@@ -1,4 +1,5 @@
-//! Last resort: a file of this node for the records of the few operations that an operator needs while all audit devices fail.
+//! Last resort: a file of this node for the records of the few operations that an operator needs while all audit devices fail,
+//! and for records that no device selects.
 //!
 //! The file is in the data folder: if that isn't writable, this node has no state to read or change either. Records have the usual form;
 //! values are always hashed, with the key of the first failed device. The file is opened for each record, so it can be moved away at any
@@ -23,8 +24,8 @@ use coffer_telemetry::LogRateLimit;
 /// Largest size of the file, in bytes: some months of one request a minute. It is never overwritten, because it is evidence.
 const BYTES_MAX: u64 = 256 * 1024 * 1024;
 
-/// Part of the file that unauthenticated requests may fill: they can read the state of replication, and must not lock out operators.
-const UNAUTHENTICATED_BYTES_MAX: u64 = BYTES_MAX / 2;
+/// Part of the file that unauthenticated and unselected requests may fill. They must not lock out operators.
+const ORDINARY_BYTES_MAX: u64 = BYTES_MAX / 2;
 
 /// Writes the records that all devices have rejected.
 pub struct LastResort {
@@ -33,12 +34,13 @@ pub struct LastResort {
     /// Serializes the writers.
     writing: Arc<Mutex<()>>,
     warned: LogRateLimit,
+    failed: LogRateLimit,
 }
 
 impl LastResort {
     /// Writes to the file at `path`, which is created when needed.
     pub fn new(path: Option<PathBuf>) -> Self {
-        Self { path, writing: Arc::default(), warned: LogRateLimit::default() }
+        Self { path, writing: Arc::default(), warned: LogRateLimit::default(), failed: LogRateLimit::default() }
     }
 
     /// Writes the record of `event`, which all of `devices` have rejected.
@@ -46,19 +48,29 @@ impl LastResort {
     /// # Errors
     /// If the file can't be written or is full.
     pub async fn record(&self, devices: &DeviceMap, event: &Event<'_>) -> Result<(), AuditError> {
-        let (Some(path), Some((_, first))) = (&self.path, devices.first_key_value()) else { return Err(AuditError::NobodyTookIt) };
         if let Some(unsaid) = self.warned.check(Instant::now()) {
-            tracing::warn!(file = %path.display(), unsaid, "all audit devices have failed, operations that repair the cluster are logged to the last resort");
+            tracing::warn!(unsaid, "all audit devices have failed, operations that repair the cluster are logged to the last resort");
         }
-        let room = if event.caller.accessor.is_some() { BYTES_MAX } else { UNAUTHENTICATED_BYTES_MAX };
-        let (path, line, writing) = (path.clone(), render(event, &first.hasher.strict()), self.writing.clone());
+        self.write(devices, event, if event.caller.accessor.is_some() { BYTES_MAX } else { ORDINARY_BYTES_MAX }).await
+    }
+
+    /// Writes the record of `event`, which none of `devices` selects. A filter asks for no record, so a full file rejects no request.
+    pub async fn record_unselected(&self, devices: &DeviceMap, event: &Event<'_>) {
+        let _logged = self.write(devices, event, ORDINARY_BYTES_MAX).await;
+    }
+
+    async fn write(&self, devices: &DeviceMap, event: &Event<'_>, room: u64) -> Result<(), AuditError> {
+        let (Some(path), Some((_, first))) = (&self.path, devices.first_key_value()) else { return Err(AuditError::NobodyTookIt) };
+        let (file, line, writing) = (path.clone(), render(event, &first.hasher.strict()), self.writing.clone());
         let written = run_blocking(move || {
             let _writing = writing.lock();
-            append(&path, &line, room)
+            append(&file, &line, room)
         });
         let written = written.await.unwrap_or_else(|error| Err(io::Error::other(error)));
         written.map_err(|error| {
-            tracing::error!(%error, "failed to write an audit record to the last resort");
+            if let Some(suppressed) = self.failed.check(Instant::now()) {
+                tracing::error!(%error, file = %path.display(), suppressed, "failed to write an audit record to the last resort");
+            }
             AuditError::Write(error.to_string())
         })
     }

@@ -4,46 +4,51 @@
 //! a Raft log on the same disk for seconds. So a thread syncs the file in small parts. No record waits for that thread.
 
 use std::io::{self, Write};
-use std::time::Instant;
-
-use tokio::sync::mpsc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
+use std::time::{Duration, Instant};
 
 use coffer_pool::on_own_thread;
 use coffer_telemetry::LogRateLimit;
 
 const BYTES_PER_SYNC: usize = 1024 * 1024;
+/// Bounds what a power loss takes from a quiet file.
+const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Requests a sync in the background after every [`BYTES_PER_SYNC`] bytes.
+/// Syncs in the background after [`BYTES_PER_SYNC`] bytes or [`SYNC_INTERVAL`], and when it is dropped.
 pub(super) struct SyncingWriter<W> {
     inner: W,
-    unsynced_bytes: usize,
-    sync_requests: mpsc::Sender<()>,
+    unsynced_bytes: Arc<AtomicUsize>,
+    sync_requests: SyncSender<()>,
 }
 
 impl<W> SyncingWriter<W> {
     /// Starts the thread that calls `sync`, until the writer is dropped.
     pub(super) fn new(inner: W, sync: impl Fn() -> io::Result<()> + Send + 'static) -> io::Result<Self> {
-        let (sync_requests, mut requests) = mpsc::channel(1);
+        let (sync_requests, requests) = sync_channel(1);
+        let unsynced_bytes = Arc::<AtomicUsize>::default();
+        let writer = Self { inner, unsynced_bytes: unsynced_bytes.clone(), sync_requests };
         on_own_thread("audit-sync", async move {
-            let log_limit = LogRateLimit::default();
-            while requests.recv().await.is_some() {
-                if let Err(error) = sync()
+            let (log_limit, mut is_open) = (LogRateLimit::default(), true);
+            while is_open {
+                is_open = requests.recv_timeout(SYNC_INTERVAL) != Err(RecvTimeoutError::Disconnected);
+                if unsynced_bytes.swap(0, Ordering::AcqRel) > 0
+                    && let Err(error) = sync()
                     && let Some(suppressed) = log_limit.check(Instant::now())
                 {
                     tracing::error!(%error, suppressed, "failed to sync an audit file, records may be lost");
                 }
             }
         })?;
-        Ok(Self { inner, unsynced_bytes: 0, sync_requests })
+        Ok(writer)
     }
 }
 
 impl<W: Write> Write for SyncingWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let count = self.inner.write(bytes)?;
-        self.unsynced_bytes += count;
-        if self.unsynced_bytes >= BYTES_PER_SYNC {
-            self.unsynced_bytes = 0;
+        if self.unsynced_bytes.fetch_add(count, Ordering::AcqRel) + count >= BYTES_PER_SYNC {
             // A request that is queued already covers these bytes.
             let _ = self.sync_requests.try_send(());
         }
@@ -57,7 +62,7 @@ impl<W: Write> Write for SyncingWriter<W> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::mpsc::{Receiver, sync_channel};
+    use std::sync::mpsc::Receiver;
 
     use super::*;
 
@@ -72,15 +77,12 @@ mod tests {
     }
 
     #[test]
-    fn each_part_is_synced_once_even_after_a_failure() {
+    fn large_and_small_writes_are_synced_once_even_after_a_failure() {
         let (mut writer, syncs) = writer();
-        let half = vec![0; BYTES_PER_SYNC / 2];
-        for _ in 0..3 {
-            writer.write_all(&half).unwrap();
-            writer.write_all(&half).unwrap();
-            syncs.recv_timeout(std::time::Duration::from_secs(20)).unwrap();
+        for bytes in [BYTES_PER_SYNC, 1] {
+            writer.write_all(&vec![0; bytes]).unwrap();
+            syncs.recv_timeout(Duration::from_secs(20)).unwrap();
         }
-        writer.write_all(&half).unwrap();
         drop(writer);
         assert_eq!(syncs.iter().count(), 0);
     }

@@ -295,11 +295,14 @@ impl<'r> AuditTrail<'r> {
             control_group: self.control_group.as_deref(),
             cache: Some(&self.cache),
         };
-        let mut logged = holding_slot(pin!(audit::log(devices, &event))).await;
-        if logged.is_err() && self.route.is_some_and(|route| route.last_resort) {
-            logged = self.auditor.audit.last_resort.record(devices, &event).await;
+        let last_resort = &self.auditor.audit.last_resort;
+        match holding_slot(pin!(audit::log(devices, &event))).await {
+            Ok(true) => {}
+            Ok(false) => Box::pin(last_resort.record_unselected(devices, &event)).await,
+            Err(_) if self.route.is_some_and(|route| route.last_resort) => last_resort.record(devices, &event).await.map_err(drop)?,
+            Err(_) => return Err(()),
         }
-        logged.map_err(|_| ())
+        Ok(())
     }
 }
 

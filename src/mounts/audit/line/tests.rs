@@ -24,6 +24,7 @@ fn asked() -> Request {
         connection: ClientConnection { remote: Some("10.0.0.5:41234".parse().unwrap()), ..ClientConnection::default() },
         upload: None,
         snapshot: None,
+        exact_numbers: None,
     }
 }
 
