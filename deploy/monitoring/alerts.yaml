@@ -136,6 +136,20 @@ groups:
         annotations:
           summary: "An audit device of {{ $labels.node }} at {{ $labels.site }} fails. Without a working device, requests are rejected"
           runbook: docs/runbooks/findings.md#audit_device_failing
+      - alert: CofferAuditIncomplete
+        expr: max by (set, site) (coffer_health_finding{finding="audit_incomplete"}) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Some requests at {{ $labels.site }} reach no audit device"
+          runbook: docs/runbooks/findings.md#audit_incomplete
+      - alert: CofferUnknownSetting
+        expr: max by (set, site, node) (coffer_health_finding{finding="unknown_setting"}) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.node }} at {{ $labels.site }} ignores a key of its configuration"
+          runbook: docs/runbooks/findings.md#unknown_setting
       - alert: CofferCertificateExpires
         expr: max by (set, site, node) (coffer_health_finding{finding="certificate_expires"}) == 1
         for: 1h

@@ -32,10 +32,11 @@ fn report(name: impl Into<String>, status: CheckStatus, message: impl Into<Strin
 /// Runs all checks.
 pub fn diagnose(request: &DiagnoseRequest) -> Vec<CheckReport> {
     let env = |name: &str| super::variable(&|name| std::env::var(name).ok(), name);
-    let config = match Config::load(&request.config, &env).and_then(|config| config.check().map(|()| config)) {
-        Ok(config) => config,
-        Err(error) => return vec![report("configuration", CheckStatus::Failure, error.to_string())],
-    };
+    let config =
+        match Config::load(&request.config, &env).and_then(|config| config.check().and_then(|()| config.check_keys()).map(|()| config)) {
+            Ok(config) => config,
+            Err(error) => return vec![report("configuration", CheckStatus::Failure, error.to_string())],
+        };
     let mut reports = vec![report("configuration", CheckStatus::Success, "")];
     reports.extend(config.warnings.iter().map(|warning| report("configuration", CheckStatus::Warning, warning.clone())));
     let skips = |name: &str| request.skip.iter().any(|skipped| skipped == name);

@@ -17,7 +17,7 @@ pub fn apply() {
     // RocksDB creates files with default permissions, and the operator may have created the folder.
     umask(Mode::S_IRWXG | Mode::S_IRWXO);
     raise_open_files();
-    if has_swap() && !Cgroup::current().is_some_and(|cgroup| cgroup.forbids_swap()) {
+    if can_swap() {
         tracing::warn!("this machine has swap: secrets may be written to disk in clear, unless swap is encrypted");
     }
 }
@@ -32,6 +32,7 @@ fn raise_open_files() {
     }
 }
 
-pub(super) fn has_swap() -> bool {
-    std::fs::read_to_string("/proc/swaps").is_ok_and(|text| text.lines().count() > 1)
+pub(super) fn can_swap() -> bool {
+    let has_swap = std::fs::read_to_string("/proc/swaps").is_ok_and(|text| text.lines().count() > 1);
+    has_swap && !Cgroup::current().is_some_and(|cgroup| cgroup.forbids_swap())
 }

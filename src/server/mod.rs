@@ -125,6 +125,7 @@ fn prepare(args: &Args, env: &dyn Fn(&str) -> Option<String>) -> anyhow::Result<
         config.plugins.directory = args.dev_plugin_dir.clone().or(config.plugins.directory);
     }
     config.check()?;
+    config.check_keys()?;
     let memory = match config.storage.as_mut().filter(|storage| storage.kind == StorageKind::InMemory) {
         None => None,
         Some(storage) => {
@@ -146,7 +147,7 @@ fn prepare(args: &Args, env: &dyn Fn(&str) -> Option<String>) -> anyhow::Result<
         config.log.set_rotation(flag, value)?;
     }
     let logs = Logs::start(&config.log.options())?;
-    for warning in &config.warnings {
+    for warning in config.warnings.iter() {
         tracing::warn!("{warning}");
     }
     for flag in &args.without_effect {

@@ -175,7 +175,8 @@ impl Node {
                     .iter()
                     .zip(&tls)
                     .any(|(bound, tls)| tls.is_none() && bound.address().is_some_and(|address| !address.ip().is_loopback())),
-                can_swap: super::hardening::has_swap(),
+                can_swap: super::hardening::can_swap(),
+                unknown_keys: config.warnings.unknown_keys().iter().map(ToString::to_string).collect(),
                 ..Default::default()
             },
             health: core.health_reporter().clone(),

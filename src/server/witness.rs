@@ -14,7 +14,7 @@ use super::data_folder::DataFolder;
 use super::signals::Signals;
 use super::{console, systemd};
 use coffer_cluster::{GrpcDialer, SiteTransport, start_witness};
-use coffer_config_file::{Log, Shape, StanzaReader, load, unknown};
+use coffer_config_file::{Log, Shape, StanzaReader, Warnings, load};
 use coffer_crypto::entropy::OsEntropy;
 use coffer_failover::{Witness, WitnessRecord};
 use coffer_files::Access;
@@ -34,7 +34,7 @@ struct WitnessConfig {
 
 impl WitnessConfig {
     fn load(files: &[PathBuf]) -> anyhow::Result<Self> {
-        let (mut path, mut address, mut cluster_addr, mut log, mut errors) = (None, None, None, Log::default(), Vec::new());
+        let (mut path, mut address, mut cluster_addr, mut log, mut errors) = (None, None, None, Log::default(), Warnings::default());
         for file in files {
             for (file, stanza) in load(file, &Shape { labeled: &[], unlabeled: &[] })? {
                 let mut fields = StanzaReader::of(&file, &stanza);
@@ -44,7 +44,7 @@ impl WitnessConfig {
                 log.merge(&mut fields)?;
                 log.merge_rotation(&mut fields)?;
                 fields.finish(&mut errors);
-                errors.extend(stanza.blocks.iter().map(|block| unknown(&file, &block.name, block.line)));
+                stanza.blocks.iter().for_each(|block| errors.ignore(&file, &block.name, block.line));
             }
         }
         ensure!(errors.is_empty(), "{}", errors.join("\n"));

@@ -56,7 +56,7 @@ fn start(role: Role, name: &str, words: &[String], cloud: CloudAccess) -> Result
     let template_namespace = connect(config.template_server())?.namespace;
     let file_name = if role == Role::Proxy { "proxy.log" } else { "agent.log" };
     let logs = Logs::start(&LogOptions { file_name, ..config.log.options() }).map_err(|error| error.to_string())?;
-    for warning in &config.warnings {
+    for warning in config.warnings.iter() {
         tracing::warn!("{warning}");
     }
     for flag in IGNORED.iter().filter(|flag| parsed.has(flag)) {

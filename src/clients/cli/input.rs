@@ -85,7 +85,7 @@ fn merge(members: &mut Map<String, Value>, text: &str) -> Result<(), String> {
             Ok(())
         }
         Ok(_) => Err("the JSON is not an object".to_owned()),
-        Err(error) => Err(text::explain_unparsable(text).map_or_else(|| error.to_string(), str::to_owned)),
+        Err(error) => Err(text::explain_unparsable(text, error.line()).unwrap_or_else(|| error.to_string())),
     }
 }
 

@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use coffer_crypto::entropy::random_uuid;
-use coffer_health::{Machine, Process, Report, Set, Site};
+use coffer_health::{Machine, Node, NodeState, Process, Report, Set, Site, SiteState};
 use coffer_sdk::EngineError;
 use parking_lot::Mutex;
 
@@ -76,6 +76,7 @@ impl HealthReporter {
             is_sealed: ctx.keys().is_err(),
             auto_unseal_error: seal.auto_unseal_error(),
             failing_audit_devices: audit.health().failing.into_keys().collect(),
+            lacks_audit_fallback: audit.health().lacks_fallback,
             machine: self.machine.lock().clone(),
         }
     }
@@ -88,6 +89,7 @@ impl HealthReporter {
         let is_copy = !self.deps.replication.site.is_in_service();
         let mut sites = if is_copy { self.sites_from_copy().await? } else { self.sites(HealthScope::Set).await? };
         sites.sort_by(|a, b| a.id.cmp(&b.id));
+        self.add_lost_nodes(&mut sites);
         let report = Arc::new(Report::of(Set { observer: self.own_id()?, now_ms: self.deps.ctx.now().0, sites }));
         *self.latest.lock() = Some(report.clone());
         Ok(report)
@@ -110,6 +112,21 @@ impl HealthReporter {
         let HealthDeps { ctx, replication, dr_replication, .. } = &self.deps;
         let is_in_performance_set = ctx.store.role().set().is_some() && replication.site.is_in_service();
         if is_in_performance_set { replication } else { dr_replication }
+    }
+
+    /// Lists the nodes that a silent site had in the previous report.
+    fn add_lost_nodes(&self, sites: &mut [Site]) {
+        let Some(latest) = self.latest.lock().clone() else { return };
+        for site in sites.iter_mut().filter(|site| site.state == SiteState::Unreachable && site.nodes.is_empty()) {
+            let lost = |node: &Node| Node {
+                name: node.name.clone(),
+                api_address: node.api_address.clone(),
+                is_voter: node.is_voter,
+                state: NodeState::Unreachable,
+                ..Node::default()
+            };
+            site.nodes.extend(latest.set.site(&site.id).into_iter().flat_map(|before| &before.nodes).map(lost));
+        }
     }
 
     fn own_id(&self) -> Result<String, EngineError> {

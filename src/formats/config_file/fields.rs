@@ -1,9 +1,10 @@
 //! Reads the fields of a stanza one by one, and reports unknown ones.
 
-use serde_json::Value;
+use serde_json::{Number, Value};
 
 use super::tree::{Field, Stanza};
-use super::{ConfigError, fill_address};
+use super::{ConfigError, Warnings, fill_address};
+use coffer_types::text::parse_bytes;
 use coffer_types::{Ttl, parse_lenient_bool};
 
 /// Reader for the fields of a stanza.
@@ -103,7 +104,7 @@ impl<'f> StanzaReader<'f> {
     pub fn number(&mut self, name: &str) -> Result<Option<u64>, ConfigError> {
         let Some(field) = self.take(name) else { return Ok(None) };
         let number = match &field.value {
-            Value::Number(number) => number.as_u64(),
+            Value::Number(number) => whole(number),
             Value::String(text) => text.trim().parse().ok(),
             _ => None,
         };
@@ -114,7 +115,7 @@ impl<'f> StanzaReader<'f> {
     pub fn bytes(&mut self, name: &str) -> Result<Option<u64>, ConfigError> {
         let Some(field) = self.take(name) else { return Ok(None) };
         let bytes = match &field.value {
-            Value::Number(number) => number.as_u64(),
+            Value::Number(number) => whole(number),
             Value::String(text) => parse_bytes(text),
             _ => None,
         };
@@ -139,7 +140,7 @@ impl<'f> StanzaReader<'f> {
     pub fn ttl(&mut self, name: &str) -> Result<Option<Ttl>, ConfigError> {
         let Some(field) = self.take(name) else { return Ok(None) };
         let ttl = match &field.value {
-            Value::Number(number) => number.as_u64().map(Ttl),
+            Value::Number(number) => whole(number).map(Ttl),
             Value::String(text) => Ttl::parse(text).ok(),
             _ => None,
         };
@@ -184,33 +185,16 @@ impl<'f> StanzaReader<'f> {
     }
 
     /// Reports unknown fields.
-    pub fn finish(self, warnings: &mut Vec<String>) {
+    pub fn finish(self, warnings: &mut Warnings) {
         for field in self.fields {
-            warnings.push(unknown(self.file, &field.name, field.line));
+            warnings.ignore(self.file, &field.name, field.line);
         }
     }
 }
 
-/// Formats the warning for an unknown field.
-pub fn unknown(file: &str, name: &str, line: usize) -> String {
-    format!("unknown or unsupported field {name} found in configuration at {file}:{line}")
-}
-
-fn parse_bytes(text: &str) -> Option<u64> {
-    let text = text.trim().to_ascii_lowercase();
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let number: u64 = text[..digits].parse().ok()?;
-    let unit = match text[digits..].trim() {
-        "" | "b" => 1,
-        "k" | "kb" => 1000,
-        "kib" => 1 << 10,
-        "m" | "mb" => 1_000_000,
-        "mib" => 1 << 20,
-        "g" | "gb" => 1_000_000_000,
-        "gib" => 1 << 30,
-        _ => return None,
-    };
-    number.checked_mul(unit)
+/// Generators of JSON write `1048576.0` for a whole number.
+fn whole(number: &Number) -> Option<u64> {
+    number.as_u64().or_else(|| number.as_f64()?.to_string().parse().ok())
 }
 
 #[cfg(test)]

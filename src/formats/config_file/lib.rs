@@ -10,16 +10,18 @@ pub mod reference;
 mod socket;
 mod tls;
 mod tree;
+mod warnings;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 pub use address::fill_address;
-pub use fields::{StanzaReader, unknown};
+pub use fields::StanzaReader;
 pub use log::Log;
 pub use socket::{SocketConfig, SocketFile};
 pub use tls::NO_CIPHER_SUITE;
 pub use tree::{Field, Shape, Stanza, parse, parse_except};
+pub use warnings::{UnknownKey, Warnings};
 
 use coffer_types::text;
 

@@ -2,6 +2,7 @@
 
 use rustls::version::{TLS12, TLS13};
 
+use crate::Warnings;
 use crate::{ConfigError, StanzaReader};
 use coffer_tls::CipherSuites;
 
@@ -14,15 +15,16 @@ impl StanzaReader<'_> {
     ///
     /// # Errors
     /// If a version is unknown.
-    pub fn cipher_suites(&mut self, warnings: &mut Vec<String>) -> Result<CipherSuites, ConfigError> {
+    pub fn cipher_suites(&mut self, warnings: &mut Warnings) -> Result<CipherSuites, ConfigError> {
         let minor = |text: &str| ["tls10", "tls11", "tls12", "tls13"].iter().position(|name| *name == text);
         let min = self.known_text("tls_min_version", minor, "tls12 or tls13")?.unwrap_or(2);
         let max = self.known_text("tls_max_version", minor, "tls12 or tls13")?.unwrap_or(3);
         let versions = [(2, &TLS12), (3, &TLS13)].into_iter().filter(|(minor, _)| (min..=max).contains(minor)).map(|(_, version)| version);
         let names = self.texts("tls_cipher_suites")?;
         let unsupported = names.iter().filter(|name| !CipherSuites::is_supported(name));
-        warnings
-            .extend(unsupported.map(|name| format!("tls_cipher_suites: {name} is not offered: it is unknown, or lacks ECDHE or an AEAD")));
+        for name in unsupported {
+            warnings.push(format!("tls_cipher_suites: {name} is not offered: it is unknown, or lacks ECDHE or an AEAD"));
+        }
         Ok(CipherSuites::select(&Vec::from_iter(versions), &names))
     }
 }
@@ -33,8 +35,8 @@ mod tests {
     use crate::{Shape, parse};
 
     fn select(text: &str) -> (String, Vec<String>) {
-        let (stanza, mut warnings) = (parse("c", text, &Shape { labeled: &[], unlabeled: &[] }).unwrap(), Vec::new());
-        (format!("{:?}", StanzaReader::of("c", &stanza).cipher_suites(&mut warnings).unwrap()), warnings)
+        let (stanza, mut warnings) = (parse("c", text, &Shape { labeled: &[], unlabeled: &[] }).unwrap(), Warnings::default());
+        (format!("{:?}", StanzaReader::of("c", &stanza).cipher_suites(&mut warnings).unwrap()), warnings.to_vec())
     }
 
     #[test]

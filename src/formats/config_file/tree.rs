@@ -2,6 +2,8 @@
 //!
 //! Not here: which keys exist.
 
+use std::path::Path;
+
 use serde_json::{Map, Value};
 
 use super::ConfigError;
@@ -67,7 +69,7 @@ pub fn parse(file: &str, text: &str, shape: &Shape) -> Result<Stanza, ConfigErro
 /// # Errors
 /// With file, line and reason.
 pub fn parse_except(file: &str, text: &str, shape: &Shape, keys: &[&str]) -> Result<Stanza, ConfigError> {
-    let is_json = text.trim_start().starts_with('{');
+    let is_json = text.trim_start().starts_with('{') || Path::new(file).extension().is_some_and(|extension| extension == "json");
     let lines = hcl::read(text).map_err(|malformed| {
         // The JSON parser's message repeats the location.
         let reason = malformed.text.split(" at line ").next().unwrap_or_default();
@@ -159,6 +161,16 @@ mod tests {
     fn errors_contain_the_line() {
         assert!(parse("a.hcl", "ui = true\nlog_level = \n").unwrap_err().to_string().starts_with("a.hcl:2"));
         assert!(parse("a.json", "{\n\"ui\": nope,\n}").unwrap_err().to_string().starts_with("a.json:2: is no JSON: expected"));
+        for (file, text, expected) in [
+            ("a.json", "// a\n{}", "is no JSON: JSON has no comments"),
+            ("a.json", "{\n  // a\n}", "a.json:2: is no JSON: JSON has no comments"),
+            ("a.json", "{\n“ui”: true}", "a.json:2: is no JSON: unexpected '“'"),
+            ("a.json", "{\"ui\":\u{a0}true}", "no-break space U+00A0"),
+            ("a.hcl", "ui = true\napi_addr = “a”", "a.hcl:2: is no HCL: unexpected '“'"),
+        ] {
+            let error = parse(file, text).unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+        }
         assert!(parse("a.hcl", "\nui = foo(1)").unwrap_err().to_string().contains("a.hcl:2: is no HCL: unknown value"));
         assert!(parse("a.hcl", "\nstorage = 1").unwrap_err().to_string().contains("a.hcl:2: storage must be an object"));
     }

@@ -64,8 +64,11 @@ const DEPTH_MAX: usize = 32;
 /// # Errors
 /// If the text is neither HCL nor JSON.
 pub fn read(text: &str) -> Result<Vec<HclItem>, HclError> {
-    let foreign = || text::explain_unparsable(text).map(|why| HclError { line: 1, text: why.to_owned() });
-    read_plain(&text::normalize_newlines(text)).map_err(|malformed| foreign().unwrap_or(malformed))
+    let text = text::normalize_newlines(text);
+    read_plain(&text).map_err(|error| match text::explain_unparsable(&text, error.line) {
+        Some(text) => HclError { text, ..error },
+        None => error,
+    })
 }
 
 fn read_plain(text: &str) -> Result<Vec<HclItem>, HclError> {

@@ -70,11 +70,49 @@ pub fn trim(text: &str) -> &str {
 }
 
 /// Explains a text that is neither JSON nor HCL, if a parser's own message would not help.
-pub fn explain_unparsable(text: &str) -> Option<&'static str> {
+pub fn explain_unparsable(text: &str, line: usize) -> Option<String> {
     if trim(text).starts_with("```") {
-        return Some("this is Markdown: remove the lines with ```");
+        return Some("this is Markdown: remove the lines with ```".to_owned());
     }
-    text.contains('\0').then_some("this is binary, or UTF-16 without a byte-order mark: save it as UTF-8")
+    if text.contains('\0') {
+        return Some("this is binary, or UTF-16 without a byte-order mark: save it as UTF-8".to_owned());
+    }
+    let is_comment = |line: &&str| ["//", "/*", "#"].iter().any(|mark| line.trim_start().starts_with(mark));
+    let first_code = text.lines().find(|line| !line.trim().is_empty() && !is_comment(line));
+    let is_json = first_code.is_some_and(|line| line.trim_start().starts_with('{'));
+    if is_json && text.lines().take(line).any(|line| is_comment(&line)) {
+        return Some("JSON has no comments".to_owned());
+    }
+    // Outside quotes, these characters are no part of a secret.
+    let mut unquoted = text.lines().nth(line.checked_sub(1)?)?.split('"').step_by(2).flat_map(str::chars);
+    unquoted.find_map(|c| match c {
+        '\u{2018}'..='\u{201f}' => Some(format!("unexpected {c:?}: replace curly quotes with \"")),
+        '\u{a0}' | '\u{202f}' if is_json => Some(format!("unexpected no-break space U+{:04X}: replace it with a blank", u32::from(c))),
+        _ => None,
+    })
+}
+
+/// Returns a number with its noun.
+pub fn count(number: usize, singular: &str, plural: &str) -> String {
+    format!("{number} {}", if number == 1 { singular } else { plural })
+}
+
+/// Parses a size: a number of bytes, also with `kb`, `mb`, `gb` or their binary forms.
+pub fn parse_bytes(text: &str) -> Option<u64> {
+    let text = text.trim().to_ascii_lowercase();
+    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
+    let number: u64 = text[..digits].parse().ok()?;
+    let unit = match text[digits..].trim() {
+        "" | "b" => 1,
+        "k" | "kb" => 1000,
+        "kib" => 1 << 10,
+        "m" | "mb" => 1_000_000,
+        "mib" => 1 << 20,
+        "g" | "gb" => 1_000_000_000,
+        "gib" => 1 << 30,
+        _ => return None,
+    };
+    number.checked_mul(unit)
 }
 
 /// Matches `text` against `pattern`, in which every `*` stands for any characters.

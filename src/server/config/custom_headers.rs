@@ -3,13 +3,14 @@
 use serde_json::Value;
 
 use super::ConfigError;
+use coffer_config_file::Warnings;
 use coffer_http::CustomHeaders;
 
 /// Adds the headers of the stanza.
 ///
 /// # Errors
 /// The first invalid header.
-pub fn read(headers: &mut CustomHeaders, warnings: &mut Vec<String>, file: &str, line: usize, stanza: &Value) -> Result<(), ConfigError> {
+pub fn read(headers: &mut CustomHeaders, warnings: &mut Warnings, file: &str, line: usize, stanza: &Value) -> Result<(), ConfigError> {
     let invalid = |text: &str| ConfigError::at(file, line, format!("custom_response_headers: {text}"));
     let malformed = || invalid(r#"expected lists of values by status, such as "default" = { "Pragma" = ["no-cache"] }"#);
     for (statuses, by_name) in members(stanza).ok_or_else(malformed)? {

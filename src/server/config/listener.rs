@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::read::{put, set};
 use super::{Config, ConfigError, custom_headers, restrictions};
-use coffer_config_file::{NO_CIPHER_SUITE, SocketConfig, Stanza, StanzaReader, unknown};
+use coffer_config_file::{NO_CIPHER_SUITE, SocketConfig, Stanza, StanzaReader};
 use coffer_core::UnauthenticatedAccess;
 use coffer_http::{ClientCerts, CustomHeaders, Decoder, ForwardedCert, ForwardedFor, MetricsAccess, ProxyProtocol, Redaction, ShapeLimits};
 use coffer_tls::CipherSuites;
@@ -169,7 +169,7 @@ pub fn read(config: &mut Config, file: &str, block: &Stanza) -> Result<Listener,
         match inner.name.as_str() {
             "telemetry" => read_telemetry(config, file, inner, &mut listener)?,
             HEADERS => custom_headers::read(&mut listener.custom_headers, &mut config.warnings, file, inner.line, &inner.to_json())?,
-            name => config.warnings.push(unknown(file, name, inner.line)),
+            name => config.warnings.ignore(file, name, inner.line),
         }
     }
     Ok(listener)
@@ -340,7 +340,7 @@ mod tests {
         let read = |text: &str| {
             let mut config = Config::default();
             merge(&mut config, "c", &parse("c", &format!("listener \"tcp\" {{ tls_disable = 1\n{text} }}"), &SHAPE)?)?;
-            assert_eq!(config.warnings, [""; 0]);
+            assert_eq!(*config.warnings, [""; 0]);
             Ok::<_, ConfigError>(config.listeners[0].forwarded_for.clone())
         };
         let authorized = ["10.0.0.0/8", "::1"].map(|text| text.parse().unwrap()).to_vec();

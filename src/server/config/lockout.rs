@@ -83,7 +83,7 @@ mod tests {
     fn settings(text: &str) -> Result<LockoutConfigs, ConfigError> {
         let mut config = Config::default();
         merge(&mut config, "c.hcl", &parse("c.hcl", text, &SHAPE)?)?;
-        assert_eq!(config.warnings, [""; 0]);
+        assert_eq!(*config.warnings, [""; 0]);
         Ok(config.user_lockout.settings())
     }
 

@@ -30,7 +30,7 @@ pub use seal::ProcessIdentity;
 pub use seal::SealStanza;
 pub use storage::{StorageConfig, StorageKind};
 
-pub use coffer_config_file::{ConfigError, is_empty_folder, is_stream};
+pub use coffer_config_file::{ConfigError, Warnings, is_empty_folder, is_stream};
 
 use super::kubernetes_api::KubernetesApi;
 use super::memory::MemoryBudget;
@@ -160,7 +160,7 @@ pub struct Config {
     /// File for the process id.
     pub pid_file: Option<PathBuf>,
     /// Warnings to print at startup.
-    pub warnings: Vec<String>,
+    pub warnings: Warnings,
     /// Files without settings. If a required setting is missing, the error mentions them.
     pub idle_files: Vec<String>,
 }
@@ -200,7 +200,7 @@ impl Default for Config {
             has_metrics: true,
             usage_gauge_period: None,
             pid_file: None,
-            warnings: Vec::new(),
+            warnings: Warnings::default(),
             idle_files: Vec::new(),
         }
     }
@@ -226,6 +226,16 @@ impl Config {
         read::environment(&mut config, env)?;
         config.check_restrictions()?;
         Ok(config)
+    }
+
+    /// Rejects an unknown key at the first start. A node with data must return after a restart, so it has a finding instead.
+    ///
+    /// # Errors
+    /// With the first such key.
+    pub fn check_keys(&self) -> Result<(), ConfigError> {
+        let has_data =
+            self.storage.as_ref().is_some_and(|storage| storage.kind == StorageKind::Raft && storage.path.join("state").exists());
+        self.warnings.unknown_keys().first().filter(|_| !has_data).map_or(Ok(()), |key| Err(key.to_error()))
     }
 
     /// Rejects restrictions that other settings contradict, also at a reload.

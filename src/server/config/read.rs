@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use super::{Config, ConfigError, StorageKind, initialize, listener, lockout, registration, seal, storage};
 use crate::server::kubernetes_api::KubernetesApi;
 use crate::server::memory;
-use coffer_config_file::{Stanza, StanzaReader, fill_address, unknown};
+use coffer_config_file::{Stanza, StanzaReader, fill_address};
 use coffer_core::base::KmsLibrary;
 use coffer_types::parse_lenient_bool;
 
@@ -55,7 +55,7 @@ pub fn merge(config: &mut Config, file: &str, root: &Stanza) -> Result<(), Confi
                     format!(r#"operation = "update", path = "sys/audit/{name}", data = {{ type = "{kind}", options = {{ … }} }}"#);
                 return Err(ConfigError::at(file, item.line, format!("replace the stanza audit with a request in initialize: {request}")));
             }
-            [key, ..] if key == "audit" => config.warnings.push(format!("{file}: audit has no effect: enable devices through sys/audit")),
+            [key, ..] if key == "audit" => config.warnings.ignore(file, key, item.line),
             _ => initialize::read(&mut config.initialize, file, item)?,
         }
     }
@@ -85,7 +85,7 @@ pub fn merge(config: &mut Config, file: &str, root: &Stanza) -> Result<(), Confi
             "ha_storage" => {
                 return Err(ConfigError::at(file, block.line, "remove ha_storage: storage \"raft\" is highly available itself"));
             }
-            name => config.warnings.push(unknown(file, name, block.line)),
+            name => config.warnings.ignore(file, name, block.line),
         }
     }
     Ok(())
@@ -235,7 +235,9 @@ pub fn environment(config: &mut Config, env: &dyn Fn(&str) -> Option<String>) ->
             return Err(ConfigError::whole(format!("{name} is not supported: {remedy}")));
         }
     }
-    config.warnings.extend(HARMLESS_VARIABLES.iter().filter(|name| env(name).is_some()).map(|name| format!("{name} has no effect")));
+    for name in HARMLESS_VARIABLES.iter().filter(|name| env(name).is_some()) {
+        config.warnings.push(format!("{name} has no effect"));
+    }
     for name in ["VAULT_ADVERTISE_ADDR", "VAULT_REDIRECT_ADDR", "VAULT_API_ADDR"] {
         set(&mut config.api_addr, address(name)?);
     }
@@ -341,7 +343,7 @@ frobnicate = 1
         assert_eq!((consul.agent.url.as_str(), consul.service.as_str()), ("https://10.0.0.9:8501", "vault"));
         assert_eq!((consul.tags, consul.address), (vec!["Eu".to_owned(), "west".to_owned()], Some(String::new())));
         assert_eq!((consul.meta["a"].as_str(), consul.check_timeout), (Some("b"), Duration::from_secs(5)));
-        assert_eq!(config.warnings, ["unknown or unsupported field frobnicate found in configuration at c.hcl:24"]);
+        assert_eq!(*config.warnings, ["unknown or unsupported field frobnicate found in configuration at c.hcl:24"]);
     }
 
     #[test]

@@ -12,7 +12,7 @@ use crate::server::kubernetes_api::KubernetesApi;
 use crate::server::registration::RegistryClient;
 use crate::server::registration::consul::Consul;
 use crate::server::registration::kubernetes::Kubernetes;
-use coffer_config_file::{Stanza, StanzaReader, unknown};
+use coffer_config_file::{Stanza, StanzaReader, Warnings};
 use coffer_types::{Secret, Ttl, split_credentials};
 
 /// Stanza `service_registration`.
@@ -28,7 +28,7 @@ pub enum Registration {
 ///
 /// # Errors
 /// The first invalid setting.
-pub fn read(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Option<Registration>, ConfigError> {
+pub fn read(warnings: &mut Warnings, file: &str, block: &Stanza) -> Result<Option<Registration>, ConfigError> {
     match block.label.as_str() {
         "consul" => consul(warnings, file, block),
         "kubernetes" => kubernetes(warnings, file, block).map(Some),
@@ -39,7 +39,7 @@ pub fn read(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Op
     }
 }
 
-fn consul(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Option<Registration>, ConfigError> {
+fn consul(warnings: &mut Warnings, file: &str, block: &Stanza) -> Result<Option<Registration>, ConfigError> {
     let invalid = |text: String| ConfigError::at(file, block.line, text);
     let mut fields = StanzaReader::of(file, block);
     let address = fields.text("address")?;
@@ -95,14 +95,14 @@ fn consul(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Opti
                     meta.insert(field.name.clone(), fields.text(&field.name)?.unwrap_or_default().into());
                 }
             }
-            name => warnings.push(unknown(file, name, inner.line)),
+            name => warnings.ignore(file, name, inner.line),
         }
     }
     Ok((!is_off).then(|| Registration::Consul(Box::new(Consul { meta, ..consul }))))
 }
 
 /// The environment may contain missing values: see [`complete`].
-fn kubernetes(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Registration, ConfigError> {
+fn kubernetes(warnings: &mut Warnings, file: &str, block: &Stanza) -> Result<Registration, ConfigError> {
     let mut fields = StanzaReader::of(file, block);
     let kubernetes = Kubernetes {
         api: KubernetesApi { server: String::new(), account: PathBuf::new() },

@@ -1,7 +1,7 @@
 //! Keys of a listener that exclude clients or requests: the PROXY protocol, limits for JSON, and endpoints without a token.
 
 use super::ConfigError;
-use coffer_config_file::StanzaReader;
+use coffer_config_file::{StanzaReader, Warnings};
 use coffer_core::UnauthenticatedAccess;
 use coffer_http::{ProxyProtocol, ShapeLimits};
 use coffer_types::Cidr;
@@ -10,7 +10,7 @@ pub fn proxy_protocol(
     fields: &mut StanzaReader<'_>,
     file: &str,
     line: usize,
-    warnings: &mut Vec<String>,
+    warnings: &mut Warnings,
 ) -> Result<ProxyProtocol, ConfigError> {
     const ADDRS: &str = "proxy_protocol_authorized_addrs";
     let invalid = |text: String| ConfigError::at(file, line, text);
@@ -32,7 +32,7 @@ pub fn proxy_protocol(
     }
 }
 
-pub fn shape_limits(fields: &mut StanzaReader<'_>, warnings: &mut Vec<String>) -> Result<ShapeLimits, ConfigError> {
+pub fn shape_limits(fields: &mut StanzaReader<'_>, warnings: &mut Warnings) -> Result<ShapeLimits, ConfigError> {
     // OpenBao's limits, with their defaults.
     fields.refuse_below("max_request_json_memory", 34_078_720, "lower max_request_size")?;
     fields.refuse_below("max_request_json_strings", 1000, "lower max_json_token")?;
@@ -55,7 +55,7 @@ pub fn shape_limits(fields: &mut StanzaReader<'_>, warnings: &mut Vec<String>) -
 }
 
 /// Reads OpenBao's `disable_unauthed_*_endpoints`.
-pub fn needs_token_for(fields: &mut StanzaReader<'_>, warnings: &mut Vec<String>) -> Result<UnauthenticatedAccess, ConfigError> {
+pub fn needs_token_for(fields: &mut StanzaReader<'_>, warnings: &mut Warnings) -> Result<UnauthenticatedAccess, ConfigError> {
     let mut is_disabled = |name: &str| {
         let flag = fields.flag(name)?;
         if flag == Some(false) {

@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 
 use super::{Config, ConfigError};
-use coffer_config_file::{Stanza, StanzaReader, read_text, unknown};
+use coffer_config_file::{Stanza, StanzaReader, read_text};
 use coffer_core::node::seal::join::JoinTarget;
 
 /// Type of the stanza.
@@ -105,7 +105,7 @@ pub fn read(config: &mut Config, file: &str, block: &Stanza) -> Result<StorageCo
         if inner.name == "retry_join" {
             storage.retry_join.push(retry_join(config, file, inner)?);
         } else {
-            config.warnings.push(unknown(file, &inner.name, inner.line));
+            config.warnings.ignore(file, &inner.name, inner.line);
         }
     }
     Ok(storage)

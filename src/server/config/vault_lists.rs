@@ -172,6 +172,7 @@ fn each_key_works_or_is_refused_or_warns() {
             let (name, value) = entry.strip_suffix("{}").map_or((entry, "= 0"), |name| (name, "{ a = 1 }"));
             let warnings = with(&format!("{name} {value}")).unwrap().warnings;
             assert!(matches!(&*warnings, [warning] if warning.contains(name)), "{name}: {warnings:?}");
+            assert_eq!(warnings.unknown_keys(), []);
         }
     }
 }
@@ -190,6 +191,6 @@ fn each_variable_works_or_is_refused_or_warns() {
         assert!(load(text, (name, "false")).is_ok(), "{name}");
     }
     for name in HARMLESS_VARIABLES.split_whitespace() {
-        assert_eq!(load(text, (name, "1")).unwrap().warnings, [format!("VAULT_{name} has no effect")]);
+        assert_eq!(*load(text, (name, "1")).unwrap().warnings, [format!("VAULT_{name} has no effect")]);
     }
 }

@@ -20,6 +20,8 @@ pub struct Set {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Site {
+    /// Whether its primary has revoked it. Only the site itself reports that.
+    pub is_revoked: bool,
     /// The id in its set.
     pub id: String,
     /// Of a DR secondary: the site that it copies.
@@ -250,6 +252,9 @@ pub struct Process {
     pub auto_unseal_error: Option<String>,
     /// The paths of its audit devices that fail.
     pub failing_audit_devices: Vec<String>,
+    /// Whether all of its audit devices have a filter.
+    #[serde(default)]
+    pub lacks_audit_fallback: bool,
     /// Disk, memory and certificates.
     pub machine: Machine,
 }
@@ -266,12 +271,19 @@ pub struct Machine {
     pub has_plaintext_listener: bool,
     /// Whether the memory of the process can be swapped to a disk.
     pub can_swap: bool,
+    /// The keys of its configuration that no server has, with their places.
+    pub unknown_keys: Vec<String>,
 }
 
 impl Set {
     /// Returns the site `id`.
     pub fn site(&self, id: &str) -> Option<&Site> {
         self.sites.iter().find(|site| site.id == id)
+    }
+
+    /// Reports whether the primary has revoked the observer, which then sees no other site.
+    pub fn is_observer_revoked(&self) -> bool {
+        self.site(&self.observer).is_some_and(|site| site.is_revoked)
     }
 
     /// Returns the site that accepts shared writes.

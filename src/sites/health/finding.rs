@@ -98,6 +98,10 @@ kinds! {
     DiskFull = "disk_full",
     /// An audit device fails.
     AuditDeviceFailing = "audit_device_failing",
+    /// Some requests reach no audit device.
+    AuditIncomplete = "audit_incomplete",
+    /// The configuration of a node has an unknown key.
+    UnknownSetting = "unknown_setting",
     /// The certificate of a node expires soon.
     CertificateExpires = "certificate_expires",
     /// A site follows no primary.

@@ -88,6 +88,8 @@ fn each_fault_has_its_findings_and_no_others() {
         (|set| set.sites[1].nodes[1].is_caught_up = false, &[Kind::NodeBehind, Kind::NoFailureTolerance]),
         (|set| process(set).machine.disk_free_bytes = Some(1 << 29), &[Kind::DiskFull]),
         (|set| process(set).failing_audit_devices = vec!["file/".into()], &[Kind::AuditDeviceFailing]),
+        (|set| set.sites[0].nodes[0].process.as_mut().unwrap().lacks_audit_fallback = true, &[Kind::AuditIncomplete]),
+        (|set| process(set).machine.unknown_keys = vec!["uii at a.hcl:1".into()], &[Kind::UnknownSetting]),
         (|set| process(set).machine.certificates = soon("listener"), &[Kind::CertificateExpires]),
         (|set| set.sites[1].state = SiteState::Disconnected, &[Kind::SecondaryDisconnected]),
         (|set| set.sites[1].state = SiteState::Fenced, &[Kind::SecondaryDisconnected]),
@@ -133,7 +135,7 @@ fn after_a_failover_the_first_finding_explains_it() {
         report.findings[0].message,
         "eu took over from us at 2027-01-15 07:59:58 UTC, because us had stopped responding. No acknowledged write was lost."
     );
-    assert_eq!(report.survives, "The set survives the loss of no site.");
+    assert_eq!(report.survives, "The set can't spare a site.");
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{CloudMethod, cloud, mode, owner};
 use crate::file::Owner;
-use coffer_config_file::{ConfigError, Stanza, StanzaReader, unknown};
+use coffer_config_file::{ConfigError, Stanza, StanzaReader, Warnings};
 use coffer_types::Ttl;
 
 /// The stanza `auto_auth`.
@@ -109,7 +109,7 @@ pub struct Sink {
 pub const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
 
 /// Reads the stanza.
-pub fn read(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<AutoAuth, ConfigError> {
+pub fn read(warnings: &mut Warnings, file: &str, block: &Stanza) -> Result<AutoAuth, ConfigError> {
     let fields = StanzaReader::of(file, block);
     fields.finish(warnings);
     let mut login = None;
@@ -124,7 +124,7 @@ pub fn read(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Au
                     sinks.push(sink(warnings, file, inner)?);
                 }
             }
-            name => warnings.push(unknown(file, name, inner.line)),
+            name => warnings.ignore(file, name, inner.line),
         }
     }
     let login = login.ok_or_else(|| ConfigError::at(file, block.line, "auto_auth needs a method"))?;
@@ -144,15 +144,15 @@ pub fn kind(fields: &mut StanzaReader<'_>, file: &str, block: &Stanza) -> Result
 }
 
 /// Returns the inner `config`.
-fn config_of(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Stanza {
+fn config_of(warnings: &mut Warnings, file: &str, block: &Stanza) -> Stanza {
     let mut found = Stanza { line: block.line, ..Stanza::default() };
     for inner in &block.blocks {
-        if inner.name == "config" { found = inner.clone() } else { warnings.push(unknown(file, &inner.name, inner.line)) }
+        if inner.name == "config" { found = inner.clone() } else { warnings.ignore(file, &inner.name, inner.line) }
     }
     found
 }
 
-fn method(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Login, ConfigError> {
+fn method(warnings: &mut Warnings, file: &str, block: &Stanza) -> Result<Login, ConfigError> {
     let mut fields = StanzaReader::of(file, block);
     let kind = kind(&mut fields, file, block)?;
     let inner = config_of(warnings, file, block);
@@ -225,7 +225,7 @@ fn method(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Logi
     Ok(login)
 }
 
-fn sink(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Sink, ConfigError> {
+fn sink(warnings: &mut Warnings, file: &str, block: &Stanza) -> Result<Sink, ConfigError> {
     let mut fields = StanzaReader::of(file, block);
     let kind = kind(&mut fields, file, block)?;
     if kind != "file" {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{mode, owner};
 use crate::file::Owner;
-use coffer_config_file::{ConfigError, NO_CIPHER_SUITE, Stanza, StanzaReader, unknown};
+use coffer_config_file::{ConfigError, NO_CIPHER_SUITE, Stanza, StanzaReader, Warnings};
 use coffer_tls::CipherSuites;
 use coffer_types::limits::BODY_BYTES_MAX;
 
@@ -81,7 +81,7 @@ pub struct Tls {
 }
 
 /// Reads the stanza.
-pub fn read(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Listener, ConfigError> {
+pub fn read(warnings: &mut Warnings, file: &str, block: &Stanza) -> Result<Listener, ConfigError> {
     let invalid = |text: String| Err(ConfigError::at(file, block.line, text));
     let mut fields = StanzaReader::of(file, block);
     let kind = fields.text("type")?.unwrap_or_else(|| block.label.clone());
@@ -151,7 +151,7 @@ pub fn read(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Li
                 fields.refuse(&["disallow_metrics"], "every listener of the agent serves its metrics")?;
                 fields.finish(warnings);
             }
-            name => warnings.push(unknown(file, name, inner.line)),
+            name => warnings.ignore(file, name, inner.line),
         }
     }
     Ok(Listener { listen_address, tls, requires_header, only_metrics, may_quit, request_bytes_max, token_bytes_max, request_duration_max })

@@ -28,7 +28,7 @@ pub use templates::{Command, Exec, Output, Rendering, Source, TemplateConfig};
 
 use super::file::Owner;
 use coffer_cli::ServerInFile;
-use coffer_config_file::{self as config_file, ConfigError, Log, Shape, Stanza, StanzaReader, unknown};
+use coffer_config_file::{self as config_file, ConfigError, Log, Shape, Stanza, StanzaReader, Warnings};
 
 /// Keys of stanzas.
 const SHAPE: Shape = Shape {
@@ -109,7 +109,7 @@ pub struct Config {
     /// `log_*`.
     pub log: Log,
     /// Warnings to log at the start.
-    pub warnings: Vec<String>,
+    pub warnings: Warnings,
 }
 
 impl Default for Config {
@@ -130,7 +130,7 @@ impl Default for Config {
             exit_after_auth: false,
             pid_file: None,
             log: Log::default(),
-            warnings: Vec::new(),
+            warnings: Warnings::default(),
         }
     }
 }
@@ -148,6 +148,9 @@ impl Config {
             }
         }
         config.check(role)?;
+        if let Some(key) = config.warnings.unknown_keys().iter().find(|key| key.similar_restriction().is_some()) {
+            return Err(key.to_error());
+        }
         if config.persist.is_some() && config.auto_auth.is_none() {
             config.warnings.push("persist has no effect without auto_auth: cached responses stay in memory".to_owned());
         }
@@ -202,7 +205,7 @@ impl Config {
                     fields.accept(&["prometheus_retention_time", "disable_hostname"]);
                     fields.finish(&mut self.warnings);
                 }
-                name => self.warnings.push(unknown(file, name, block.line)),
+                name => self.warnings.ignore(file, name, block.line),
             }
         }
         Ok(())
@@ -223,7 +226,7 @@ impl Config {
         fields.finish(&mut self.warnings);
         for inner in &block.blocks {
             if inner.name != "retry" {
-                self.warnings.push(unknown(file, &inner.name, inner.line));
+                self.warnings.ignore(file, &inner.name, inner.line);
                 continue;
             }
             let mut fields = StanzaReader::of(file, inner);
@@ -256,7 +259,7 @@ impl Config {
         for inner in &block.blocks {
             match inner.name.as_str() {
                 "persist" => self.persist = Some(persist::read(&mut self.warnings, file, inner)?),
-                name => self.warnings.push(unknown(file, name, inner.line)),
+                name => self.warnings.ignore(file, name, inner.line),
             }
         }
         Ok(())

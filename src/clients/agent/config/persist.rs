@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::auto_auth::{SERVICE_ACCOUNT, kind};
-use coffer_config_file::{ConfigError, Stanza, StanzaReader};
+use coffer_config_file::{ConfigError, Stanza, StanzaReader, Warnings};
 
 /// The stanza `persist` in `cache`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub struct Persist {
 }
 
 /// Reads the stanza.
-pub fn read(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Persist, ConfigError> {
+pub fn read(warnings: &mut Warnings, file: &str, block: &Stanza) -> Result<Persist, ConfigError> {
     let mut fields = StanzaReader::of(file, block);
     let kind = kind(&mut fields, file, block)?;
     if kind != "kubernetes" {

@@ -104,7 +104,7 @@ pub struct Exec {
 }
 
 /// Reads `template` or `env_template`.
-pub fn read(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<TemplateConfig, ConfigError> {
+pub fn read(warnings: &mut Warnings, file: &str, block: &Stanza) -> Result<TemplateConfig, ConfigError> {
     let invalid = |text: String| Err(ConfigError::at(file, block.line, text));
     let mut fields = StanzaReader::of(file, block);
     let source = match (fields.text("source")?, fields.string_or_empty("contents")?) {
@@ -127,7 +127,7 @@ pub fn read(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Te
     if let Some(field) = block.fields.iter().find(|field| field.name == "error_fatal")
         && fields.flag("error_fatal")? == Some(false)
     {
-        warnings.push(unknown(file, &field.name, field.line));
+        warnings.ignore(file, &field.name, field.line);
     }
     let output = if block.name == "env_template" {
         if block.label.is_empty() {
@@ -151,13 +151,13 @@ pub fn read(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Te
     };
     fields.finish(warnings);
     for inner in block.blocks.iter().filter(|inner| inner.name != "exec" || block.name == "env_template") {
-        warnings.push(unknown(file, &inner.name, inner.line));
+        warnings.ignore(file, &inner.name, inner.line);
     }
     Ok(TemplateConfig { source, delimiters, on_missing_key, denied_functions, output })
 }
 
 /// `exec { command timeout }`, or the older `command` and `command_timeout`.
-fn command(warnings: &mut Vec<String>, file: &str, block: &Stanza, fields: &mut StanzaReader<'_>) -> Result<Option<Command>, ConfigError> {
+fn command(warnings: &mut Warnings, file: &str, block: &Stanza, fields: &mut StanzaReader<'_>) -> Result<Option<Command>, ConfigError> {
     let old = words(fields, file, "command")?;
     let old_timeout = fields.ttl("command_timeout")?;
     let (mut result, mut timeout) = (old, old_timeout);
@@ -201,7 +201,7 @@ fn words(fields: &mut StanzaReader<'_>, file: &str, name: &str) -> Result<Option
 }
 
 /// Reads `template_config`.
-pub fn rendering(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Rendering, ConfigError> {
+pub fn rendering(warnings: &mut Warnings, file: &str, block: &Stanza) -> Result<Rendering, ConfigError> {
     let mut fields = StanzaReader::of(file, block);
     let standard = Rendering::default();
     let threshold = fields.any("lease_renewal_threshold").map_or(Some(standard.threshold), |field| {
@@ -223,7 +223,7 @@ pub fn rendering(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Resu
 }
 
 /// Reads the top-level `exec`.
-pub fn exec(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Exec, ConfigError> {
+pub fn exec(warnings: &mut Warnings, file: &str, block: &Stanza) -> Result<Exec, ConfigError> {
     let mut fields = StanzaReader::of(file, block);
     let Some(command) = fields.any("command") else { return Err(ConfigError::at(file, block.line, "exec needs a command")) };
     let words: Option<Vec<String>> = match &command.value {

@@ -65,7 +65,7 @@ template {
 #[test]
 fn parses_a_complete_file() {
     let config = read(Role::Agent, COMPLETE).unwrap();
-    assert_eq!(config.warnings, Vec::<String>::new());
+    assert_eq!(config.warnings.to_vec(), Vec::<String>::new());
     assert_eq!(
         (config.server.address.as_deref(), config.server.skip_verify, config.retries),
         (Some("https://vault.example:8200"), true, 5)
@@ -113,7 +113,7 @@ fn settings_without_effect_cause_a_warning() {
     let text = "frob = 1\nauto_auth {\n  method \"token_file\" { config = { token_file_path = \"t\" } }\n  sink \"file\" { config = { path = \"x\" } }\n}\ncache {\n  persist \"kubernetes\" { path = \"/p\" }\n}\nlistener \"tcp\" {\n  tls_disable = true\n  tls_ticket_file = 5\n}\n";
     let warnings = read(Role::Proxy, text).unwrap().warnings;
     assert_eq!(
-        warnings,
+        *warnings,
         [
             "unknown or unsupported field frob found in configuration at a.hcl:1",
             "unknown or unsupported field tls_ticket_file found in configuration at a.hcl:11",
@@ -126,7 +126,7 @@ fn restrictions_with_neutral_values_are_accepted() {
     let text = r#"cache { disable_caching_dynamic_secrets = true }
         listener "tcp" { tls_disable = true chroot_namespace = "" redact_version = false tls_min_version = "tls13" }"#;
     let config = read(Role::Proxy, text).unwrap();
-    assert_eq!((config.warnings, config.has_cache), (Vec::new(), false));
+    assert_eq!((config.warnings.to_vec(), config.has_cache), (Vec::new(), false));
 }
 
 #[test]

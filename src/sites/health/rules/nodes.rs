@@ -92,6 +92,16 @@ fn check_process(site: &Site, node: &Node, process: &Process, findings: &mut Fin
         let message = format!("The audit device {device} of {name} fails. Without a working device, the node rejects requests.");
         findings.add(Kind::AuditDeviceFailing, Critical, subject, message, "Repair its file or socket: the node's log has the error.");
     }
+    if process.lacks_audit_fallback && node.state == NodeState::Active {
+        let message =
+            format!("All audit devices of {} have a filter. Other requests fill audit-last-resort.log, and then have no record.", site.id);
+        let advice = "Enable a device for them: `coffer audit enable -path=rest file file_path=FILE fallback=true`.";
+        findings.add(Kind::AuditIncomplete, Warning, Subject::Site(site), message, advice);
+    }
+    if !process.machine.unknown_keys.is_empty() {
+        let message = format!("{name} ignores unknown keys of its configuration: {}.", process.machine.unknown_keys.join(", "));
+        findings.add(Kind::UnknownSetting, Warning, subject, message, "Correct or remove them, and restart the node.");
+    }
     for certificate in &process.machine.certificates {
         if let Some((severity, when)) = expiry(certificate.expires_ms, process.now_ms, CERTIFICATE_MARGIN_MS) {
             let message = format!("The {} certificate of {name} {when}.", certificate.name);
