@@ -22,6 +22,8 @@ use crate::world::Simulation;
 
 /// Time limit of each setup step.
 pub const STEP: Duration = Duration::from_secs(60);
+/// A hand-over has refused the paths that the primary has changed too.
+const LEAVES_PATHS: &str = "the hand-over is incomplete";
 /// The password of all users.
 pub const PASSWORD: &str = "correct-horse-battery";
 /// A user with read access, and its policy.
@@ -82,7 +84,9 @@ pub async fn send_until_ok(
     let mut at = 0;
     while now() < end {
         match send_request(world, hosts[at % hosts.len()], method, path, token, body).await {
-            Ok((status, response)) if status < 300 || response.to_string().contains(IS_NO_PEER) => return Ok(response),
+            Ok((status, response)) if status < 300 || [IS_NO_PEER, LEAVES_PATHS].iter().any(|text| response.to_string().contains(text)) => {
+                return Ok(response);
+            }
             Ok((status, response)) => last = format!("{status} {response}"),
             Err(error) => last = format!("{error:?}"),
         }

@@ -1,6 +1,6 @@
 //! Diverged writes: what a cluster reports of acknowledged writes that its primary lacks.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::cluster::{Cluster, LONG};
 use super::replicate::until;
@@ -41,15 +41,13 @@ pub fn diverged_paths(cluster: &Cluster) -> Option<Vec<String>> {
 pub fn hand_over(cluster: &Cluster) -> Result<i64, String> {
     let writes = diverged_writes(cluster).unwrap_or(0);
     if writes > 0 {
-        // A response may name only the first paths: the call is repeated until none is left.
-        let mut response = Value::Null;
+        // A call may hand over only the first paths: the call is repeated until none is left.
+        let mut failure = None;
         until("all diverged writes are handed over", LONG, || {
-            if let Ok(last) = cluster.must(&format!("{DIVERGENCE}/hand-over"), &json!({ "all": true })) {
-                response = last;
-            }
+            failure = cluster.must(&format!("{DIVERGENCE}/hand-over"), &json!({ "all": true })).err();
             diverged_writes(cluster) == Some(0)
         })
-        .map_err(|error| format!("{error}: {}", response["data"]))?;
+        .map_err(|error| format!("{error}: {}", failure.unwrap_or_default()))?;
     }
     Ok(writes)
 }

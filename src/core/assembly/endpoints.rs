@@ -77,7 +77,7 @@ impl Services {
                 snapshots: self.snapshots.clone(),
                 loaded: self.loaded_snapshots.clone(),
             }),
-            Arc::new(DivergenceApi(self.divergence.clone())),
+            Arc::new(DivergenceApi(self.divergence.clone(), self.snapshots.clone())),
             Arc::new(api::SnapshotAutoApi(self.auto_snapshots.clone())),
             Arc::new(api::ReplicationApi {
                 replication: self.replication.clone(),

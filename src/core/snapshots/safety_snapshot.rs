@@ -1,4 +1,5 @@
-//! Safety snapshot: saved before a cluster becomes a secondary or restores a snapshot, both of which replace all of its data.
+//! Safety snapshot: saved before a cluster becomes a secondary or restores a snapshot, both of which replace all of its data,
+//! and before it discards its diverged writes.
 //!
 //! The file is on the node that was active then, and expires. No writes are acknowledged between the snapshot and the deletion.
 
@@ -9,6 +10,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use super::Snapshots;
+use super::save::ExtraRows;
 use crate::base::WriteBlockGuard;
 use coffer_pool::run_blocking;
 use coffer_sdk::EngineError;
@@ -20,6 +22,7 @@ use coffer_types::{Timestamp, Ttl};
 const TIDY_EVERY: Duration = Duration::from_secs(3600);
 const BEFORE_SECONDARY: &str = "before-secondary-";
 const BEFORE_RESTORE: &str = "before-restore-";
+const BEFORE_DISCARD: &str = "before-discard-";
 const SUFFIX: &str = ".snap";
 
 /// The stanza `replication`: folder and retention of safety snapshots.
@@ -57,7 +60,7 @@ impl SafetySnapshotConfig {
     }
 
     fn remove_old(&self, now: Timestamp) {
-        for prefix in [BEFORE_SECONDARY, BEFORE_RESTORE] {
+        for prefix in [BEFORE_SECONDARY, BEFORE_RESTORE, BEFORE_DISCARD] {
             self.remove_old_with(prefix, now);
         }
     }
@@ -82,7 +85,7 @@ impl SafetySnapshotConfig {
 
     /// The retention time as text.
     fn time(&self) -> String {
-        format!("for {} ({} of them at most)", self.age, self.count)
+        format!("for {} ({} of them at most)", self.age.short_string(), self.count)
     }
 }
 
@@ -118,14 +121,14 @@ impl Snapshots {
     pub async fn take_safety_snapshot(&self) -> Result<Option<SafetySnapshot>, EngineError> {
         let Some(keep) = &self.keep else { return Ok(None) };
         let closed = self.close().await?;
-        let path = self.save_file(keep, BEFORE_SECONDARY).await?;
+        let path = self.save_file(keep, BEFORE_SECONDARY, ExtraRows::new()).await?;
         Ok(Some(SafetySnapshot { told: self.told(&path, keep), _closed: closed }))
     }
 
     /// Saves a cluster that is closed for a restore. Returns the message for the operator; `None` if this node saves no safety snapshots.
     pub(super) async fn save_before_restore(&self, has_same_keys: bool) -> Result<Option<String>, EngineError> {
         let Some(keep) = &self.keep else { return Ok(None) };
-        let path = self.save_file(keep, BEFORE_RESTORE).await?;
+        let path = self.save_file(keep, BEFORE_RESTORE, ExtraRows::new()).await?;
         Ok(Some(format!(
             "The replaced state was saved to {file} on the node {node}, and is kept {time}. To return to it: coffer operator raft snapshot \
              restore {flag} {file}",
@@ -133,6 +136,19 @@ impl Snapshots {
             node = self.ctx.own_name(),
             time = keep.time(),
             flag = if has_same_keys { "-exact" } else { "-force" },
+        )))
+    }
+
+    /// Saves the cluster with its `diverged` rows in force. Returns the message for the operator; `None` if this node saves no safety
+    /// snapshots.
+    pub(crate) async fn save_before_discard(&self, diverged: ExtraRows) -> Result<Option<String>, EngineError> {
+        let Some(keep) = &self.keep else { return Ok(None) };
+        let path = self.save_file(keep, BEFORE_DISCARD, diverged).await?;
+        Ok(Some(format!(
+            "The discarded values are in the snapshot {} on the node {}, which is kept {}. To get one back, use coffer recover.",
+            path.display(),
+            self.ctx.own_name(),
+            keep.time(),
         )))
     }
 
@@ -148,7 +164,7 @@ impl Snapshots {
         Err(EngineError::Unavailable(format!("nothing was changed: {reason}")))
     }
 
-    async fn save_file(&self, keep: &SafetySnapshotConfig, prefix: &'static str) -> Result<PathBuf, EngineError> {
+    async fn save_file(&self, keep: &SafetySnapshotConfig, prefix: &'static str, overlay: ExtraRows) -> Result<PathBuf, EngineError> {
         let name = format!("{prefix}{:013}{SUFFIX}", self.ctx.now().0);
         let path = keep.folder.join(&name);
         let refused = |why: &dyn std::fmt::Display| {
@@ -159,7 +175,7 @@ impl Snapshots {
             ))
         };
         let room = self.room.clone().acquire_owned().await.map_err(|closed| refused(&closed))?;
-        let mut source = self.open_in(room, CancellationToken::new()).map_err(|error| refused(&error))?;
+        let mut source = self.open_in(room, CancellationToken::new(), overlay).map_err(|error| refused(&error))?;
         let (keeping, now) = (keep.clone(), self.ctx.now());
         let written = run_blocking(move || {
             let written = remove_partial_files(&keeping.folder, |name| made_at(prefix, name).is_some())

@@ -3,6 +3,7 @@
 //! Every unsealed node can save one. The active node authorizes the request and writes the audit log; a standby then reads its own rows,
 //! once it has applied everything that the active node had.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::io::Read;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use coffer_pool::run_blocking;
 use coffer_raft::last_applied;
 use coffer_sdk::{ByteStream, ChunkStream, EngineError, StreamedBody};
 use coffer_snapshot::{SnapshotMetadata, SnapshotRow, Writer};
-use coffer_state_machine::{ReplicationRole, SyncState, copied_key};
+use coffer_state_machine::{Ciphertext, ReplicationRole, SyncState, copied_key};
 use coffer_storage::{ReadView, StorageError};
 use coffer_types::{RowKey, Scope, WalIndex};
 
@@ -31,6 +32,9 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(10);
 const CATCH_UP_STEP: Duration = Duration::from_millis(10);
 /// Position of the active node when it authorized the snapshot: the number of its last entry with rows.
 pub const REACHED_HEADER: &str = "x-coffer-reached";
+
+/// Rows that a snapshot has instead of the stored ones, or beside them.
+pub type ExtraRows = BTreeMap<RowKey, Ciphertext>;
 
 impl Snapshots {
     /// A snapshot of the state that `reader` sees, for a client.
@@ -53,12 +57,17 @@ impl Snapshots {
     /// If the cluster is between two states.
     pub async fn open(&self, stop: CancellationToken) -> Result<SnapshotReader, EngineError> {
         let room = self.room.clone().acquire_owned().await.map_err(|closed| EngineError::Internal(closed.to_string()))?;
-        self.open_in(room, stop)
+        self.open_in(room, stop, ExtraRows::new())
     }
 
-    pub(super) fn open_in(&self, room: OwnedSemaphorePermit, stop: CancellationToken) -> Result<SnapshotReader, EngineError> {
+    pub(super) fn open_in(
+        &self,
+        room: OwnedSemaphorePermit,
+        stop: CancellationToken,
+        overlay: ExtraRows,
+    ) -> Result<SnapshotReader, EngineError> {
         let (_, source) = self.begin(self.ctx.store.reader(), room)?;
-        Ok(SnapshotReader { source: Some(source), left: Bytes::new(), stop })
+        Ok(SnapshotReader { source: Some(Source { overlay, ..source }), left: Bytes::new(), stop })
     }
 
     /// Returns the id of the snapshot, and its source.
@@ -77,7 +86,7 @@ impl Snapshots {
         let id = meta.id.clone();
         let (writer, head) = Writer::begin(meta);
         let at = SavePosition::Rows(Scope::Shared, None);
-        Ok((id, Source { reader, keys, ctx: self.ctx.clone(), writer, head: Some(head), at, _room: room }))
+        Ok((id, Source { reader, keys, ctx: self.ctx.clone(), writer, head: Some(head), at, overlay: ExtraRows::new(), _room: room }))
     }
 
     /// A snapshot of a standby, at the position `reached` or later.
@@ -137,6 +146,7 @@ struct Source {
     writer: Writer,
     head: Option<Vec<u8>>,
     at: SavePosition,
+    overlay: ExtraRows,
     _room: OwnedSemaphorePermit,
 }
 
@@ -164,20 +174,22 @@ impl Source {
             match &self.at {
                 SavePosition::Rows(scope, after) => {
                     let scope = *scope;
-                    let mut rows = self.reader.rows(scope, after.as_deref(), PART_BYTES)?;
-                    let Some((last, _)) = rows.last() else {
-                        self.at = if scope == Scope::Shared { SavePosition::Rows(Scope::Local, None) } else { SavePosition::FormerKeys };
-                        continue;
+                    let stored = self.reader.rows(scope, after.as_deref(), PART_BYTES)?;
+                    let last = stored.last().map(|(path, _)| path.clone());
+                    let is_due = |key: &RowKey, _: &mut _| key.scope == scope && last.as_ref().is_none_or(|last| key.path <= *last);
+                    let mut rows = BTreeMap::from_iter(stored.into_iter().map(|(path, stored)| (RowKey::new(scope, path), stored.value)));
+                    rows.extend(self.overlay.extract_if(.., is_due));
+                    self.at = match last {
+                        Some(last) => SavePosition::Rows(scope, Some(last)),
+                        None if scope == Scope::Shared => SavePosition::Rows(Scope::Local, None),
+                        None => SavePosition::FormerKeys,
                     };
-                    self.at = SavePosition::Rows(scope, Some(last.clone()));
                     // A purge can't reach backups.
-                    rows.retain(|(path, _)| !path.starts_with(history_keys::OWN));
-                    if rows.is_empty() {
-                        continue;
+                    rows.retain(|key, _| !key.path.starts_with(history_keys::OWN));
+                    if !rows.is_empty() {
+                        let rows = Vec::from_iter(rows.into_iter().map(|(key, value)| SnapshotRow { key, value }));
+                        return Ok((self.writer.rows(&rows).into(), Some(self)));
                     }
-                    let rows: Vec<SnapshotRow> =
-                        rows.into_iter().map(|(path, stored)| SnapshotRow { key: RowKey::new(scope, path), value: stored.value }).collect();
-                    return Ok((self.writer.rows(&rows).into(), Some(self)));
                 }
                 SavePosition::FormerKeys => {
                     self.at = SavePosition::AutoSeal;

@@ -139,6 +139,13 @@ impl Ttl {
     }
 }
 
+impl Ttl {
+    /// Returns the duration without its parts that are zero: `720h`, `1h30m`.
+    pub fn short_string(self) -> String {
+        self.go_string().replace("m0s", "m").replace("h0m", "h")
+    }
+}
+
 impl fmt::Display for Ttl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.go_string())

@@ -48,7 +48,7 @@ fn a_new_secondary_saves_its_data_first_and_it_can_be_restored() {
     let warning = warnings(&second.nodes[0].put_ok(ENABLE, &root, &json!({ "token": token })));
     let command = warning.split_once("operator raft snapshot restore -force ").expect("the warning contains the restore command").1;
     let file = command.split_once(". ").unwrap().0;
-    assert!(warning.contains("on the node second-0, and is kept for 720h0m0s"), "{warning}");
+    assert!(warning.contains("on the node second-0, and is kept for 720h "), "{warning}");
     assert_eq!(Path::new(file).metadata().unwrap().permissions().mode() & 0o777, 0o600);
     wait_until("the secondary has the shared data", TIMEOUT, || {
         let status = second.nodes[0].get("sys/replication/performance/status", "");

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use crate::support::command::run;
 use crate::support::divergence::{DIVERGENCE, diverged};
 use crate::support::dr::promote;
 use crate::support::roles::{TIMEOUT, put, read};
@@ -72,9 +73,12 @@ fn diverged_writes_of_a_replaced_primary_are_reported_exported_and_handed_over()
     assert_eq!(b.get("sys/policies/acl/late", &tester).unwrap().0, 404);
 
     // Paths that have changed since keep the new value. All others are handed over.
-    let response = a.put_ok(&format!("{DIVERGENCE}/hand-over"), root, &json!({"all": true}));
-    assert_eq!((&response["data"]["handed_over"], &response["data"]["refused"]), (&json!(5), &json!(1)), "{response}");
-    assert!(response["data"]["reasons"]["shared/both"].to_string().contains("force=true"), "{response}");
+    let (code, response) = a.put(&format!("{DIVERGENCE}/hand-over"), root, &json!({"all": true})).unwrap();
+    let error = response["errors"].to_string();
+    assert!(
+        code == 400 && ["5 path(s) were handed over", "shared/both: ", "force=true"].iter().all(|part| error.contains(part)),
+        "{error}"
+    );
     assert_eq!(diverged(a, root), ["shared/both"]);
     assert_eq!(read(b, &tester, "gone"), None);
     assert_eq!(b.get("late/x", &tester).unwrap().1["data"]["v"], "x");
@@ -131,4 +135,35 @@ fn a_secondary_that_a_dr_failover_has_replaced_confirms_no_write() {
     let headers = [("X-Vault-Token", first.root.as_str()), ("X-Coffer-Durability", "sync-strict")];
     let (code, response) = primary.call_with("PUT", "shared/strict", &headers, Some(&json!({"v": "1"}))).unwrap();
     assert!(code >= 500, "{code} {response}");
+}
+
+#[test]
+fn a_discarded_value_can_be_recovered_from_a_snapshot() {
+    let folder = tempfile::tempdir().unwrap();
+    let [mut first, mut second] = Set::new(folder.path()).secondary("second").start();
+    let (root, keys) = (first.root.clone(), first.keys.clone());
+    second.nodes[0].kill();
+    put(&first.nodes[0], &root, "only-here", "lost");
+    first.nodes[0].kill();
+    second.restart(0, &keys);
+    let successor = &second.nodes[0];
+    wait_until("the node serves", TIMEOUT, || successor.health() == 200);
+    replication_put(successor, &second.token, "secondary/promote", &json!({}));
+    wait_for_role(successor, "primary");
+    first.restart(0, &keys);
+    let former = &first.nodes[0];
+    wait_until("the site is fenced", TIMEOUT, || status(former)["fenced_by_generation"] == 2);
+    replication_put(former, &root, "primary/demote", &json!({}));
+    wait_for_role(former, "secondary");
+    replication_put(former, &root, "secondary/update-primary", &json!({ "token": activation_token(successor, &second.token, "first") }));
+    wait_for_streaming(former);
+
+    let response = former.put_ok(&format!("{DIVERGENCE}/discard"), &root, &json!({"all": true}));
+    assert!(diverged(former, &root).is_empty() && read(successor, &second.token, "only-here").is_none());
+    let file = response["warnings"][0].as_str().unwrap().split(' ').find(|word| word.ends_with(".snap")).unwrap();
+    let loaded = run(&second, &format!("operator raft snapshot load -format=json {file}"), 0);
+    let id = serde_json::from_str::<Value>(&loaded).unwrap()["data"]["snapshot_id"].take();
+    let recover = ["recover", &format!("-snapshot-id={}", id.as_str().unwrap()), "shared/only-here"];
+    wait_until("the snapshot is loaded", TIMEOUT, || successor.coffer(&recover, &[("VAULT_TOKEN", &second.token)]).0 == 0);
+    assert_eq!(read(successor, &second.token, "only-here").as_deref(), Some("lost"));
 }

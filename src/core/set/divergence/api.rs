@@ -11,6 +11,7 @@ use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint};
 use crate::set::dr::operation_token;
 use crate::set::dry_run::DRY_RUN;
+use crate::snapshots::Snapshots;
 use coffer_barrier::{Keyring, Txn};
 use coffer_sdk::Operation::{List, Read, Update};
 use coffer_sdk::{Access, Call, EngineError, Field, FieldType, Fields, Reply, WriteScope};
@@ -19,7 +20,7 @@ use coffer_types::{Timestamp, object};
 
 /// The endpoints of this module.
 #[derive(Debug)]
-pub struct DivergenceApi(pub Arc<Divergence>);
+pub struct DivergenceApi(pub Arc<Divergence>, pub Arc<Snapshots>);
 
 /// An endpoint of this module.
 type Endpoint = SystemEndpoint<DivergenceApi>;
@@ -34,6 +35,8 @@ const WHICH: &[Field] = &[
     Field::new("path", FieldType::Text, "API path, as the list returns it. Required unless all is true."),
     Field::new("all", FieldType::Flag, "Whether to include all paths.").with_default("false"),
 ];
+const SKIP_SNAPSHOT: Field =
+    Field::new("skip_snapshot", FieldType::Flag, "Whether all=true saves no snapshot with the discarded values.").with_default("false");
 const FORCE: &[Field] = &[Field::new(
     "force",
     FieldType::Flag,
@@ -67,7 +70,7 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(
         "replication/performance/divergence/hand-over",
         &[Update],
-        "Hands writes over to the primary: path=… or all=true. Paths that were changed there since are rejected, unless force=true.",
+        "Hands writes over to the primary: path=… or all=true. Fails if one is left, such as a path that was changed there since, without force=true.",
         AsyncHandler(|api, call, _| Box::pin(api.0.hand_over(call))),
     )
     .fields(Fields::Typed(&[WHICH, FORCE, &[DRY_RUN]]))
@@ -77,9 +80,9 @@ static ENDPOINTS: &[Endpoint] = &[
         "replication/performance/divergence/discard",
         &[Update],
         "Discards writes that the primary lacks: path=… or all=true.",
-        AsyncHandler(|api, call, _| Box::pin(api.0.discard(call))),
+        AsyncHandler(|api, call, _| Box::pin(api.0.discard(call, &api.1))),
     )
-    .fields(Fields::Typed(&[WHICH, &[DRY_RUN]]))
+    .fields(Fields::Typed(&[WHICH, &[DRY_RUN, SKIP_SNAPSHOT]]))
     .access(Access::Sudo)
     .writes(WriteScope::Cluster),
     Endpoint::new(
@@ -117,9 +120,9 @@ static ENDPOINTS: &[Endpoint] = &[
         "replication/dr/secondary/divergence/discard",
         &[Update],
         "Discards writes that the DR primary lacks: path=… or all=true.",
-        AsyncHandler(|api, call, _| Box::pin(api.0.discard(call))),
+        AsyncHandler(|api, call, _| Box::pin(api.0.discard(call, &api.1))),
     )
-    .fields(Fields::Typed(&[DR_TOKEN, WHICH, &[DRY_RUN]]))
+    .fields(Fields::Typed(&[DR_TOKEN, WHICH, &[DRY_RUN, SKIP_SNAPSHOT]]))
     .access(Access::Sudo)
     .writes(WriteScope::Cluster),
 ];

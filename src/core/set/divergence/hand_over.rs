@@ -1,5 +1,6 @@
 //! Hands diverged writes over to the primary, or discards them.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Map, Value, json};
@@ -14,9 +15,10 @@ use crate::base::keys;
 use crate::set::dry_run;
 use crate::set::protocol::{ForwardError, PrimaryWriteRequest, PrimaryWriteResponse};
 use crate::set::record::RoleRecord;
-use coffer_barrier::Txn;
+use crate::snapshots::Snapshots;
+use coffer_barrier::{Txn, encrypt_value};
 use coffer_sdk::{Call, EngineError, MountClass, Operation, Reply};
-use coffer_state_machine::WalLog;
+use coffer_state_machine::{Ciphertext, WalLog};
 use coffer_types::limits::FRAME_BYTES_MAX;
 use coffer_types::{RowKey, object};
 
@@ -26,6 +28,7 @@ const TOGETHER_MAX: usize = 256;
 const TIME_MAX: Duration = Duration::from_secs(30);
 /// Maximum number of rejected paths in a response.
 const REFUSED_SHOWN_MAX: usize = 1000;
+const REFUSED_IN_ERROR_MAX: usize = 20;
 /// Prefixes of paths in the order of a hand-over: revocations, then everything that later rows need.
 const PHASES: [&str; 4] = [TOKEN_REVOCATIONS, NAMESPACES, "sys/", ""];
 /// The primary's endpoint.
@@ -72,6 +75,23 @@ fn which(call: &Call<'_>) -> Result<PathSelection, EngineError> {
     }
 }
 
+/// Returns the error of a hand-over that has left paths. Clients don't retry it.
+fn incomplete(taken: usize, refused: &Map<String, Value>, unmerged: usize, is_whole: bool) -> EngineError {
+    let mut lines = vec![format!("the hand-over is incomplete: {taken} path(s) were handed over, and the others stay listed")];
+    lines
+        .extend(refused.iter().take(REFUSED_IN_ERROR_MAX).map(|(path, reason)| format!("{path}: {}", reason.as_str().unwrap_or_default())));
+    if refused.len() > REFUSED_IN_ERROR_MAX {
+        lines.push(format!("{} more were refused: dry_run=true names them", refused.len() - REFUSED_IN_ERROR_MAX));
+    }
+    if unmerged > 0 {
+        lines.push(format!("{unmerged} path(s) have other values from an earlier history"));
+    }
+    if !is_whole {
+        lines.push("more paths are waiting: repeat the call".to_owned());
+    }
+    EngineError::Invalid(lines.join("\n"))
+}
+
 impl Divergence {
     /// Hands writes over to the primary, and deletes here what it accepts.
     pub(super) async fn hand_over(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
@@ -113,12 +133,14 @@ impl Divergence {
             }
         }
         let count = refused.len();
+        if !is_dry_run && (!is_whole || count + unmerged > 0) {
+            return Err(incomplete(taken, &refused, unmerged, is_whole));
+        }
         let dependent = refused.values().filter_map(Value::as_str).filter(|reason| lacks_container(reason)).count();
         let reasons: Map<String, Value> = refused.into_iter().take(REFUSED_SHOWN_MAX).collect();
         let reply = Reply::json(json!({ "handed_over": taken, "refused": count, "reasons": reasons }));
-        let reply = if is_whole { reply } else { reply.warn("More paths are waiting. Repeat the call.") };
+        let reply = if is_whole { reply } else { reply.warn(format!("The dry run has checked only the paths of {TIME_MAX:?}.")) };
         Ok(match (is_dry_run, dependent) {
-            (false, _) if unmerged > 0 => reply.warn(format!("{unmerged} paths stay listed with other values from an earlier history.")),
             (false, _) => reply,
             (true, 0) => dry_run::instead_of(reply),
             (true, _) => dry_run::instead_of(reply).warn(format!(
@@ -150,10 +172,13 @@ impl Divergence {
         }
     }
 
-    /// Deletes diverged writes permanently.
-    pub(super) async fn discard(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
+    /// Deletes diverged writes. A snapshot keeps their values if the call doesn't name the path.
+    pub(super) async fn discard(&self, call: &Call<'_>, snapshots: &Snapshots) -> Result<Reply, EngineError> {
         let which = which(call)?;
         let is_dry_run = dry_run::is_requested(call)?;
+        let is_kept = matches!(which, PathSelection::All) && !is_dry_run && call.data().flag("skip_snapshot")? != Some(true);
+        let values = if is_kept { self.encrypted_values()? } else { BTreeMap::new() };
+        let saved = if values.is_empty() { None } else { snapshots.save_before_discard(values).await? };
         let mut discarded = 0;
         let mut after = None;
         loop {
@@ -166,7 +191,8 @@ impl Divergence {
                 break;
             }
         }
-        let reply = Reply::json(json!({ "discarded": discarded }));
+        let mut reply = Reply::json(json!({ "discarded": discarded }));
+        reply.warnings.extend(saved);
         if is_dry_run {
             return Ok(dry_run::instead_of(reply));
         }
@@ -175,6 +201,20 @@ impl Divergence {
         }
         tracing::warn!(discarded, "discarded writes that the primary lacks");
         Ok(reply)
+    }
+
+    /// Returns the last value of each diverged row.
+    fn encrypted_values(&self) -> Result<BTreeMap<RowKey, Ciphertext>, EngineError> {
+        let (keyring, mut values, mut after) = (self.held()?, BTreeMap::new(), None);
+        loop {
+            let items = self.next(&PathSelection::All, &mut after)?;
+            if items.is_empty() {
+                return Ok(values);
+            }
+            for (key, value) in items.iter().flat_map(DivergedPath::latest).filter_map(|row| Some((&row.key, row.value.as_ref()?))) {
+                values.insert(key.clone(), encrypt_value(&keyring, self.ctx.entropy.as_ref(), key, value.expose()));
+            }
+        }
     }
 
     fn next(&self, which: &PathSelection, after: &mut Option<String>) -> Result<Vec<DivergedPath>, EngineError> {

@@ -149,7 +149,7 @@ fn a_forced_hand_over_keeps_the_password_that_the_successor_has_rotated() {
     wait_for_role(former, "secondary");
     replication_put(former, &root, "secondary/update-primary", &json!({ "token": activation_token(successor, &second.token, "first") }));
     wait_for_streaming(former);
-    let response = replication_put(former, &root, "divergence/hand-over", &json!({"all": true, "force": true}));
-    assert!(response["data"]["reasons"][DATABASE].to_string().contains("root credential"), "{response}");
+    let refused = former.put("sys/replication/performance/divergence/hand-over", &root, &json!({"all": true, "force": true})).unwrap();
+    assert!(refused.0 == 400 && [DATABASE, "root credential"].iter().all(|part| refused.1.to_string().contains(part)), "{refused:?}");
     new_user(successor, &second.token);
 }
