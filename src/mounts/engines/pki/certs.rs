@@ -64,6 +64,7 @@ pub(super) fn list(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, 
 pub(super) fn serials(call: &Call<'_>, storage: &mut Storage<'_>, folder: &str, others: Vec<String>) -> Result<Reply, EngineError> {
     let requested = role::page(call.data())?;
     let most = requested.as_ref().map_or(LISTED_MAX, |page| page.limit);
+    let is_paged = requested.is_some();
     let after = requested.and_then(|page| page.after);
     let mut all = others;
     all.retain(|serial| after.as_ref().is_none_or(|after| serial > after));
@@ -82,9 +83,9 @@ pub(super) fn serials(call: &Call<'_>, storage: &mut Storage<'_>, folder: &str, 
     }
     all.sort_unstable();
     all.dedup();
-    let is_cut = all.len() > most;
+    if all.len() > most && !is_paged {
+        return Err(EngineError::Invalid(format!("there are more than {most} certificates: list them with limit=N and after=SERIAL")));
+    }
     all.truncate(most);
-    let reply = Reply::keys(all);
-    let text = format!("the list has only the first {most}: request the next ones with after=SERIAL and limit=N");
-    Ok(if is_cut && most == LISTED_MAX { reply.warn(text) } else { reply })
+    Ok(Reply::keys(all))
 }

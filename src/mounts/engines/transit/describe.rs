@@ -9,11 +9,23 @@ use coffer_sdk::toolkit::der;
 use coffer_sdk::{EngineError, Reply, Storage, base64};
 use coffer_types::Timestamp;
 
-/// Maximum number of versions in a response, the newest ones. Each is a precondition of a write that returns them.
+/// Maximum number of versions in the response to a write, the newest ones. Each is a precondition of that write.
 const SHOWN_MAX: u32 = 1000;
 
 /// Returns the description of the key `name`. With a `context`, it has the public keys that are derived for it.
 pub(super) fn describe(storage: &mut Storage<'_>, name: &str, ring: &TransitKey, context: &[u8]) -> Result<Reply, EngineError> {
+    describe_from(ring.first_usable(), storage, name, ring, context)
+}
+
+/// As [`describe`], for the response to a write.
+pub(super) fn describe_written(storage: &mut Storage<'_>, name: &str, ring: &TransitKey, context: &[u8]) -> Result<Reply, EngineError> {
+    let first = ring.first_usable().max(ring.latest.saturating_sub(SHOWN_MAX - 1));
+    let reply = describe_from(first, storage, name, ring, context)?;
+    let is_whole = first == ring.first_usable() || ring.key_type == KeyType::Hmac;
+    Ok(if is_whole { reply } else { reply.warn(format!("keys has the newest {SHOWN_MAX} versions. A read of keys/{name} returns all.")) })
+}
+
+fn describe_from(first: u32, storage: &mut Storage<'_>, name: &str, ring: &TransitKey, context: &[u8]) -> Result<Reply, EngineError> {
     let key_type = ring.key_type;
     let mut data = Map::new();
     let mut add = |field: &str, value: Value| data.insert(field.to_owned(), value);
@@ -53,32 +65,23 @@ pub(super) fn describe(storage: &mut Storage<'_>, name: &str, ring: &TransitKey,
     if key_type == KeyType::Hmac {
         add("key_size", ring.key_size.into());
     } else {
-        add("keys", Value::Object(versions(storage, name, ring, context)?));
+        add("keys", Value::Object(versions(first, storage, name, ring, context)?));
     }
     if let Some(restored) = &ring.restored {
         add("restore_info", json!({ "time": Timestamp(restored.at).rfc3339(), "version": restored.version }));
     }
-    let mut reply = Reply::data(data);
-    reply.warnings.extend(omitted_versions(name, ring));
-    Ok(reply)
+    Ok(Reply::data(data))
 }
 
-fn first_shown(ring: &TransitKey) -> u32 {
-    ring.first_usable().max(ring.latest.saturating_sub(SHOWN_MAX - 1))
-}
-
-fn omitted_versions(name: &str, ring: &TransitKey) -> Option<String> {
-    let (first, shown) = (ring.first_usable(), first_shown(ring));
-    if first == shown || ring.key_type == KeyType::Hmac {
-        return None;
-    }
-    let omitted = format!("keys has the newest {SHOWN_MAX} versions. Versions {first} to {} still work.", shown - 1);
-    Some(if ring.key_type.signs() { format!("{omitted} Read their public keys at export/public-key/{name}/:version.") } else { omitted })
-}
-
-fn versions(storage: &mut Storage<'_>, name: &str, ring: &TransitKey, context: &[u8]) -> Result<Map<String, Value>, EngineError> {
+fn versions(
+    first: u32,
+    storage: &mut Storage<'_>,
+    name: &str,
+    ring: &TransitKey,
+    context: &[u8],
+) -> Result<Map<String, Value>, EngineError> {
     let mut output = Map::new();
-    for number in first_shown(ring)..=ring.latest {
+    for number in first..=ring.latest {
         let version = transit_key::version(storage, name, number)?;
         let value = if ring.key_type.signs() { public(ring, &version, context)? } else { Timestamp(version.created).secs().into() };
         output.insert(number.to_string(), value);

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::key_type::KeyType;
-use super::transit_key::{self, TransitKey, VERSIONS_MAX, Version};
+use super::transit_key::{self, TransitKey, Version};
 use super::{ecdsa, import, key_name, rsa};
 use coffer_sdk::toolkit::{der, run_cpu_bound};
 use coffer_sdk::{Call, EngineError, Reply, Storage, base64};
@@ -29,21 +29,14 @@ pub(super) fn export(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply
     for (number, version) in versions(call, storage, name, &ring)? {
         keys.insert(number.to_string(), shown(kind, &ring, &version)?.into());
     }
-    let first = ring.first_usable();
-    let is_incomplete = call.captures.get("version").is_empty() && ring.latest.saturating_sub(first) >= VERSIONS_MAX;
-    let mut reply = Reply::json(json!({ "name": name, "type": ring.key_type.name(), "keys": keys }));
-    if is_incomplete {
-        let last = ring.latest - VERSIONS_MAX;
-        reply.warnings.push(format!("keys lacks versions {first} to {last}. Read each at export/{kind}/{name}/:version."));
-    }
-    Ok(reply)
+    Ok(Reply::json(json!({ "name": name, "type": ring.key_type.name(), "keys": keys })))
 }
 
 /// Returns the versions in a request: one, the newest, or all.
 fn versions(call: &Call<'_>, storage: &mut Storage<'_>, name: &str, ring: &TransitKey) -> Result<Vec<(u32, Version)>, EngineError> {
     let first = ring.first_usable();
     let numbers = match call.captures.get("version") {
-        "" => first.max(ring.latest.saturating_sub(VERSIONS_MAX - 1))..=ring.latest,
+        "" => first..=ring.latest,
         "latest" => ring.latest..=ring.latest,
         text => {
             let number: i64 = text.strip_prefix('v').unwrap_or(text).parse().map_err(|_| EngineError::invalid("invalid key version"))?;

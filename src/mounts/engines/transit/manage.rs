@@ -30,11 +30,11 @@ pub(super) async fn create(call: &Call<'_>, storage: &mut Storage<'_>) -> Result
     let name = key_name(call)?;
     let ring = asked_for(call.data())?;
     if let Some(ring) = transit_key::load(storage, name)? {
-        return describe::describe(storage, name, &ring, &[]);
+        return describe::describe_written(storage, name, &ring, &[]);
     }
     let ring = make(call, storage, ring).await?;
     let context = context(call.data())?;
-    describe::describe(storage, name, &ring, context.expose())
+    describe::describe_written(storage, name, &ring, context.expose())
 }
 
 /// Returns the settings of a new key, without versions.
@@ -116,7 +116,7 @@ pub(super) fn configure(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Re
     if ring != before {
         transit_key::save(storage, name, Some(&before), &ring);
     }
-    let reply = describe::describe(storage, name, &ring, &[])?;
+    let reply = describe::describe_written(storage, name, &ring, &[])?;
     Ok(if is_zero { reply.warn("since Vault 0.3, transit key numbering starts at 1; forcing minimum to 1") } else { reply })
 }
 
@@ -140,7 +140,7 @@ pub(super) async fn rotate(call: &Call<'_>, storage: &mut Storage<'_>) -> Result
     }
     let material = new_material(call, &before).await?;
     let ring = rotated(storage, name, &before, material, call.now);
-    describe::describe(storage, name, &ring, &[])
+    describe::describe_written(storage, name, &ring, &[])
 }
 
 /// Adds a generated version to a key.
@@ -176,7 +176,7 @@ pub(super) fn trim(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, 
     transit_key::remove_versions(storage, name, before.first(), first)?;
     (before.first()..first).for_each(|version| storage.purge(&transit_key::version_row(name, version)));
     transit_key::save(storage, name, Some(&before), &ring);
-    describe::describe(storage, name, &ring, &[])
+    describe::describe_written(storage, name, &ring, &[])
 }
 
 /// `DELETE keys/:name`.

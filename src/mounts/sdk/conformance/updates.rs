@@ -13,6 +13,7 @@ use super::example_path;
 use super::samples::{candidates, is_cleared, is_same};
 use super::update_notes::{Case, Notes, Rule};
 use crate::harness::Harness;
+use crate::root_rotation::UNDELETE;
 use crate::{Access, Body, EngineError, EngineKind, Field, FieldType, Operation, Route};
 
 /// Result of [`check_updates`].
@@ -175,7 +176,8 @@ impl Checker<'_> {
             cases.push(Case { pattern: pattern.to_owned(), setups: self.notes.setups.len(), ..Case::default() });
         }
         let is_in_path = |name| pattern.split('/').any(|part| part.strip_prefix([':', '*']) == Some(name));
-        let fields: Vec<&Field> = route.fields.declared().filter(|field| !field.is_refused && !is_in_path(field.name)).collect();
+        let fields: Vec<&Field> =
+            route.fields.declared().filter(|field| !field.is_refused && !is_in_path(field.name) && field.name != UNDELETE.name).collect();
         let (mut written, mut initial) = (BTreeSet::new(), Vec::new());
         for case in &cases {
             let mut object = match self.create(case, operation, None).await {

@@ -5,6 +5,7 @@
 
 mod account;
 pub mod aws;
+mod deleted;
 mod initial;
 mod inventory;
 mod job;
@@ -31,8 +32,10 @@ use job::RotationJob;
 pub const CLOUD_INTERVAL_MIN: Ttl = Ttl(180);
 
 const KEPT_ROTATED: &str = "A rotation has replaced the credential in this request, so the rotated one is kept. To reset a password, write it without other fields.";
-const DELETED_ROTATED: &str =
-    "This configuration had the only copy of its rotated credential. Undo the deletion if the cluster has a history, or reset the account.";
+
+/// An action, not a setting.
+pub(crate) const UNDELETE: Field =
+    Field::new("undelete", Flag, "Restores a configuration that was deleted with its rotated credential. Takes no other field.");
 
 /// Fields of the endpoint at [`RootCredential::config_pattern`].
 pub const FIELDS: &[Field] = &[
@@ -40,6 +43,7 @@ pub const FIELDS: &[Field] = &[
     Field::new("rotation_schedule", Text, "Cron schedule of rotations in UTC, instead of rotation_period: 0 3 * * SAT."),
     Field::new("rotation_window", Duration, "How long after its scheduled time a rotation may be tried. Default: no limit."),
     Field::new("disable_automated_rotation", Flag, "Suspends the schedule.").with_default("false"),
+    UNDELETE,
     Field::refused("rotation_policy", Text, "Not supported: a failed rotation is retried until it succeeds."),
 ];
 
@@ -124,13 +128,19 @@ pub(crate) async fn handle_config(
 ) -> Result<Reply, EngineError> {
     let path = call.path.trim_end_matches('/');
     if matches!(call.operation, Operation::Create | Operation::Update) {
+        if call.data().flag(UNDELETE.name)? == Some(true) {
+            return deleted::restore(call, path, storage);
+        }
         return write_config(credential, handler, call, path, storage).await;
     }
     if call.operation == Operation::Delete {
-        let stored = credential.fields().stored(storage, path)?;
-        let reply = handler.run(call, storage).await?;
-        let is_only_copy = RotationJob::take(storage, path)?.zip(stored).is_some_and(|(job, stored)| job.has_generated(&stored));
-        return Ok(if is_only_copy { reply.warn(DELETED_ROTATED) } else { reply });
+        let config = storage.get_json::<Value>(path)?.unwrap_or_default();
+        let mut reply = handler.run(call, storage).await?;
+        let is_only_copy = |job: &RotationJob| credential.fields().in_row(&config).is_some_and(|stored| job.has_generated(&stored));
+        if let Some(job) = RotationJob::take(storage, path)?.filter(is_only_copy) {
+            reply = reply.warn(deleted::keep(call, path, config, job, storage));
+        }
+        return Ok(reply);
     }
     let mut reply = handler.run(call, storage).await?;
     if let (Operation::Read, Body::Data(data)) = (call.operation, &mut reply.body)

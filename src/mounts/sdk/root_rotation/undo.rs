@@ -4,6 +4,7 @@
 use serde_json::Value;
 
 use super::CredentialFields;
+use super::deleted::DELETED;
 use super::initial::Fingerprint;
 use super::job::{JOBS, QUEUE, RotationJob};
 use crate::undo::{Exception, HistoryRows, Phase, RowKind, Undo, UndoOutcome, restore_row};
@@ -11,7 +12,7 @@ use crate::{BarrierError, EngineError, Storage};
 
 /// The configurations of a [`super::RootCredential`].
 pub const CONFIG: RowKind = RowKind::Object(Phase::Settings, restore_config);
-pub(crate) const ROWS: HistoryRows = &[(JOBS, RowKind::Part), (QUEUE, RowKind::Exempt(Exception::Derived))];
+pub(crate) const ROWS: HistoryRows = &[(JOBS, RowKind::Part), (DELETED, RowKind::Part), (QUEUE, RowKind::Exempt(Exception::Derived))];
 
 const ONLY_COPY: &str = "it has the only copy of a rotated credential, which the undo would remove";
 

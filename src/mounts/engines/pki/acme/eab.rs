@@ -11,7 +11,7 @@ use super::problem::{AcmeError, MALFORMED, UNAUTHORIZED, refused};
 use crate::pki::role;
 use coffer_crypto::entropy::{random_base62, random_uuid};
 use coffer_crypto::jws::Jwk;
-use coffer_sdk::{Call, EngineError, Page, Reply, Storage};
+use coffer_sdk::{Call, EngineError, Reply, Storage};
 use coffer_types::{Secret, Timestamp};
 
 const ROWS: &str = "acme/eab/";
@@ -62,16 +62,17 @@ pub fn save(storage: &mut Storage<'_>, id: &str, key: String, directory: String,
 
 /// `LIST eab`: unused keys.
 pub fn list(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    let names = storage.list(ROWS, &role::page(call.data())?.unwrap_or_default())?;
+    let names = match role::page(call.data())? {
+        Some(page) => storage.list(ROWS, &page)?,
+        None => storage.list_all(ROWS)?,
+    };
     let mut infos = Map::new();
     for name in &names {
         if let Some(key) = storage.get_json::<Key>(&[ROWS, name].concat())? {
             infos.insert(name.clone(), shown(&key).into());
         }
     }
-    let is_cut = names.len() == Page::default().limit;
-    let reply = if names.is_empty() { Reply::not_found() } else { Reply::json(json!({ "keys": names, "key_info": infos })) };
-    Ok(if is_cut { reply.warn("there may be more: request the next ones with after=ID") } else { reply })
+    Ok(if names.is_empty() { Reply::not_found() } else { Reply::json(json!({ "keys": names, "key_info": infos })) })
 }
 
 /// `DELETE eab/:key_id`.

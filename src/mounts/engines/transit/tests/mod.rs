@@ -22,7 +22,7 @@ async fn refused(harness: &mut Harness, path: &str, data: Value) -> String {
 }
 
 #[tokio::test]
-async fn a_response_that_lacks_usable_versions_names_the_way_to_them() {
+async fn reads_have_all_versions_and_a_write_names_the_way_to_them() {
     let mut harness = Harness::new(&KIND, &[]);
     write(&mut harness, "keys/k", json!({ "type": "ed25519" })).await;
     for latest in 2..=1010 {
@@ -31,15 +31,12 @@ async fn a_response_that_lacks_usable_versions_names_the_way_to_them() {
         write(&mut harness, "keys/k/config", json!({ "min_decryption_version": latest })).await;
     }
     for (min_version, is_incomplete) in [(11, false), (1, true)] {
-        write(&mut harness, "keys/k/config", json!({ "min_decryption_version": min_version })).await;
-        let warnings = harness.call(Read, "keys/k", json!({})).await.unwrap().warnings.concat();
-        assert_eq!(
-            warnings.contains("Versions 1 to 10 ") && warnings.contains("export/public-key/k/:version"),
-            is_incomplete,
-            "{warnings}"
-        );
+        let written = harness.call(Update, "keys/k/config", json!({ "min_decryption_version": min_version })).await.unwrap();
+        assert_eq!(written.warnings.concat().contains("A read of keys/k returns all"), is_incomplete);
+        for path in ["keys/k", "export/public-key/k"] {
+            assert_eq!(harness.data(Read, path, json!({})).await["keys"].as_object().unwrap().len(), 1011 - min_version);
+        }
     }
-    assert!(harness.data(Read, "export/public-key/k/1", json!({})).await["keys"]["1"].is_string());
 }
 
 #[tokio::test]

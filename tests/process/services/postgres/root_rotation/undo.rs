@@ -78,3 +78,18 @@ fn a_static_role_locks_out_neither_its_account_nor_a_connection() {
     let role = json!({"db_name": "pg", "username": "other", "rotation_period": "24h"});
     check(node.put("database/static-roles/other", root, &role), 400, "database/config/second logs in as");
 }
+
+#[test]
+fn a_deleted_configuration_returns_with_its_rotated_password_without_a_history() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(folder.path(), "first", 1);
+    let _server = start_database(&cluster);
+    let commands = format!(
+        "coffer write -f {ROTATE}
+         coffer delete {DATABASE}                 # → undelete=true
+         coffer write {DATABASE} undelete=true"
+    );
+    run_commands(folder.path(), &cluster, &commands);
+    check_login(cluster.active(), &cluster.root);
+    check(cluster.active().put(DATABASE, &cluster.root, &json!({"undelete": true})), 400, "replaces no configuration");
+}
