@@ -1,18 +1,20 @@
-//! Rate limits with their settings.
+//! Rate limits with their settings, and lease count quotas.
 
 use serde::Deserialize;
 
 use super::snapshot_sink::SnapshotSink;
-use crate::access::quota::rules::{GroupBy, QuotaConfig, QuotaTarget, RateLimit};
+use crate::access::quota::leases::folder;
+use crate::access::quota::rules::{GroupBy, LeaseCount, QuotaConfig, QuotaTarget, RateLimit};
 use crate::base::keys;
 use coffer_types::limits::QUOTAS_MAX;
 use coffer_vault_backup::{BackupError, MigrationReport, UnsealedBackup, seconds};
 
 const RATE_LIMITS: &str = "sys/quotas/rate-limit/";
+const LEASE_COUNTS: &str = "sys/quotas/lease-count/";
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct SourceRateLimit {
+struct SourceQuota {
     name: String,
     namespace_path: String,
     mount_path: String,
@@ -25,6 +27,13 @@ struct SourceRateLimit {
     inheritable: bool,
     group_by: String,
     secondary_rate: f64,
+    max_leases: u64,
+}
+
+impl SourceQuota {
+    fn target(&self) -> QuotaTarget {
+        QuotaTarget { mount: [&*self.namespace_path, &self.mount_path].concat(), suffix: self.path_suffix.clone(), role: self.role.clone() }
+    }
 }
 
 #[derive(Deserialize)]
@@ -40,9 +49,9 @@ pub(super) fn migrate(backup: &UnsealedBackup, sink: &mut SnapshotSink<'_>, repo
         if number == QUOTAS_MAX {
             report.change(RATE_LIMITS, format!("all rate limits are carried, but none can be added while there are {QUOTAS_MAX} or more"));
         }
-        let source: SourceRateLimit = row?.json()?;
+        let source: SourceQuota = row?.json()?;
         let quota = RateLimit {
-            place: QuotaTarget { mount: source.namespace_path + &source.mount_path, suffix: source.path_suffix, role: source.role },
+            place: source.target(),
             rate: source.rate,
             interval_secs: seconds(source.interval).max(1),
             block_secs: seconds(source.block_interval),
@@ -52,6 +61,16 @@ pub(super) fn migrate(backup: &UnsealedBackup, sink: &mut SnapshotSink<'_>, repo
         };
         sink.write(|txn| txn.put_json(keys::rate_limit(&source.name), &quota))?;
         report.carry("rate limits");
+    }
+    for row in backup.scan(LEASE_COUNTS) {
+        let source: SourceQuota = row?.json()?;
+        let quota = LeaseCount { place: source.target(), max_leases: source.max_leases, inheritable: source.inheritable };
+        if quota.max_leases == 0 || folder(&quota.place).is_err() {
+            report.lose_restriction([LEASE_COUNTS, &source.name].concat(), "Coffer can't count the leases of this quota");
+            continue;
+        }
+        sink.write(|txn| txn.put_json(keys::lease_count_quota(&source.name), &quota))?;
+        report.carry("lease count quotas");
     }
     if let Some(source) = backup.json::<SourceConfig>("sys/quotas/config")? {
         let config = QuotaConfig {

@@ -3,15 +3,14 @@
 use super::mounts::mount_paths;
 use coffer_vault_backup::{BackupError, MigrationReport, Namespace, UnsealedBackup};
 
-/// Objects whose loss weakens or breaks something, as (rows, subject, consequence).
-const LOSSES: &[(&str, &str, &str)] = &[
+/// Restrictions that are lost, as (rows, subject, consequence).
+const RESTRICTIONS: &[(&str, &str, &str)] = &[
     ("sys/policy-rgp/", "sys/policies/rgp/", "Coffer has no Sentinel policies, so what they forbid is allowed"),
     ("sys/policy-egp/", "sys/policies/egp/", "Coffer has no Sentinel policies, so what they forbid is allowed"),
 ];
 
 /// Settings that have to be made again.
 const SETTINGS: &[(&str, &str, &str)] = &[
-    ("sys/quotas/lease-count/", "sys/quotas/lease-count/", "create the quota again"),
     ("core/login/lockedUsers/", "locked users", "they can log in again"),
     ("core/plugin-runtime-catalog/", "sys/plugins/runtimes/catalog/", "Coffer runs no plugins in containers, so it needs no runtimes"),
     (
@@ -61,8 +60,8 @@ const TASKS: &str = "wal/";
 
 pub(super) fn report(backup: &UnsealedBackup, namespaces: &[Namespace], report: &mut MigrationReport) -> Result<(), BackupError> {
     for namespace in namespaces {
-        for (rows, subject, text) in LOSSES {
-            (0..backup.count(&namespace.row(rows))?).for_each(|_| report.lose(namespace.complete(subject), *text));
+        for (rows, subject, text) in RESTRICTIONS {
+            (0..backup.count(&namespace.row(rows))?).for_each(|_| report.lose_restriction(namespace.complete(subject), text));
         }
         for (rows, subject, text) in SETTINGS {
             (0..backup.count(&namespace.row(rows))?).for_each(|_| report.change(namespace.complete(subject), *text));

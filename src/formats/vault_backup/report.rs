@@ -1,6 +1,6 @@
 //! Report of a move: what is carried, what changes, and what needs a decision.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::ledger::{Ledger, RowCounts};
 
@@ -40,6 +40,8 @@ pub struct MigrationReport {
     pub omitted: u64,
     /// Number of rows of the backup by their outcome.
     pub rows: RowCounts,
+    /// Subjects of the losses that allow more than before.
+    pub(super) restrictions: BTreeSet<String>,
     pub(super) ledger: Ledger,
 }
 
@@ -55,13 +57,24 @@ impl MigrationReport {
         self.note(Note { kind: NoteKind::Decision, subject: subject.into(), text: text.into() });
     }
 
+    /// Adds the loss of a restriction, which the operator must accept by its name.
+    pub fn lose_restriction(&mut self, subject: String, text: &str) {
+        self.restrictions.insert(subject.clone());
+        self.lose(subject, text);
+    }
+
+    /// Reports whether `subject` is that of a lost restriction.
+    pub fn is_restriction(&self, subject: &str) -> bool {
+        self.restrictions.contains(subject)
+    }
+
     /// Adds a change without a loss.
     pub fn change(&mut self, subject: impl Into<String>, text: impl Into<String>) {
         self.note(Note { kind: NoteKind::Change, subject: subject.into(), text: text.into() });
     }
 
     fn note(&mut self, note: Note) {
-        if self.notes.len() < NOTES_MAX || self.notes.contains_key(&note) {
+        if self.notes.len() < NOTES_MAX || self.notes.contains_key(&note) || self.is_restriction(&note.subject) {
             *self.notes.entry(note).or_default() += 1;
         } else {
             self.omitted += 1;
@@ -76,7 +89,8 @@ impl MigrationReport {
     pub fn undecided(&self, accepted: &[String]) -> Vec<&Note> {
         let is_accepted = |note: &Note| {
             accepted.iter().any(|accepted| {
-                accepted == "all" || *accepted == note.subject || accepted.ends_with('/') && note.subject.starts_with(accepted.as_str())
+                let is_covered = accepted == "all" || accepted.ends_with('/') && note.subject.starts_with(accepted.as_str());
+                *accepted == note.subject || is_covered && !self.is_restriction(&note.subject)
             })
         };
         self.notes.keys().filter(|note| note.kind == NoteKind::Decision && !is_accepted(note)).collect()
@@ -93,6 +107,13 @@ mod tests {
         (0..NOTES_MAX).for_each(|number| report.change(number.to_string(), "the lease is irrevocable"));
         report.lose("kv/a", "too large");
         assert_eq!(report.undecided(&[]).iter().map(|note| &*note.subject).collect::<Vec<_>>(), [OMITTED]);
+    }
+
+    #[test]
+    fn a_lost_restriction_must_be_named() {
+        let mut report = MigrationReport::default();
+        report.lose_restriction("sys/policies/egp/".to_owned(), "no Sentinel");
+        assert_eq!(["all", "sys/", "sys/policies/egp/"].map(|accepted| report.undecided(&[accepted.to_owned()]).len()), [1, 1, 0]);
     }
 
     #[test]

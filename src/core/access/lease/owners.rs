@@ -27,18 +27,13 @@ pub(crate) struct OwnedLease {
     pub expire_time: Option<String>,
 }
 
-fn role_of(token: &TokenEntry) -> String {
-    let of_login = ["role_name", "role", "cert_name", "username"].iter().find_map(|name| token.meta.get(*name));
-    of_login.filter(|_| !token.path.contains("auth/token/create")).unwrap_or(&token.role).clone()
-}
-
 impl LeaseManager {
     pub(crate) fn find_owners(&self, txn: &mut Txn, id: &str) -> Result<Option<OwnedLease>, BarrierError> {
         let Some(record) = find(txn, id)? else { return Ok(None) };
         let mount = self.mounts.facts(record.origin().mount_id).map(|mount| mount.path);
         Ok(Some(match record {
             LeaseRecord::Token(_, token) => OwnedLease {
-                role: role_of(&token),
+                role: token.login_role().to_owned(),
                 mount: mount.unwrap_or_else(|| "auth/token/".to_owned()),
                 expire_time: token.expires_ms.map(|at| Timestamp(at).rfc3339()),
                 entity_id: token.entity_id,

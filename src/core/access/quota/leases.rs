@@ -16,8 +16,9 @@ use std::sync::Arc;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::rules::{LeaseCount, QuotaTarget};
+use crate::access::token::entry::{TokenEntry, read_entry, write_entry};
 use crate::base::{NodeContext, WriteError, keys, portable};
-use coffer_barrier::BarrierError;
+use coffer_barrier::{BarrierError, Txn};
 use coffer_pool::run_blocking;
 use coffer_sdk::EngineError;
 use coffer_state_machine::{decode_lease_count, encode_lease_count, lease_count};
@@ -69,6 +70,24 @@ pub fn folder(place: &QuotaTarget) -> Result<String, EngineError> {
         None if suffix.is_empty() => Ok(format!("id/{mount}")),
         None => Ok(format!("id/{mount}{suffix}/")),
     }
+}
+
+/// Counts the token of the row `lease` for `role` until it expires, if it `is_selected`. Returns the row of the index.
+///
+/// # Errors
+/// If storage cannot be read.
+pub(crate) fn count_for_role(
+    txn: &mut Txn,
+    lease: &str,
+    role: &str,
+    is_selected: impl Fn(&TokenEntry) -> bool,
+) -> Result<Option<RowKey>, EngineError> {
+    let Some((_, key)) = lease.rsplit_once("/h") else { return Ok(None) };
+    let Some(mut entry) = read_entry(txn, key)?.filter(is_selected) else { return Ok(None) };
+    role.clone_into(&mut entry.counted_role);
+    write_entry(txn, key, &entry);
+    txn.put_json(keys::lease_of_role(role, key), &true);
+    Ok(Some(keys::lease_of_role(role, key)))
 }
 
 /// Reserved slots for leases of a running request. Dropping it releases the slots: by then, the leases are counted, or weren't created.
@@ -204,6 +223,7 @@ impl LeaseCounts {
             Ok(())
         });
         begun.await?;
+        self.index_logins(folder).await?;
         // One read view has both the leases and how many were added since their count began.
         let folder = folder.to_owned();
         let initial = self.scan(move |reader| Ok(listed_in(reader, &folder)? - number(reader, &count)?.unwrap_or(0))).await?;
@@ -212,6 +232,24 @@ impl LeaseCounts {
             Ok(())
         });
         written.await.map_err(EngineError::from)
+    }
+
+    /// Adds existing tokens to the index of their role, if `folder` is that of a role.
+    async fn index_logins(&self, folder: &str) -> Result<(), EngineError> {
+        let Some(counted) = folder.strip_prefix("role/").and_then(|role| role.strip_suffix('/')) else { return Ok(()) };
+        let (mount, role) = counted.split_at(counted.rfind('/').map_or(0, |end| end + 1));
+        let is_missing =
+            |entry: &TokenEntry| entry.counted_role.is_empty() && !entry.is_revoked && entry.login_role().eq_ignore_ascii_case(role);
+        for &scope in self.ctx.swept_scopes() {
+            let (leases, mut after) = (keys::leases(scope, mount), None::<Arc<str>>);
+            loop {
+                let page = self.ctx.store.reader().list(&leases, after.as_deref(), PAGE_NAMES_MAX).map_err(BarrierError::from)?;
+                let Some(last) = page.last() else { break };
+                after = Some(last.clone());
+                self.ctx.write_each(&page, |txn, lease| count_for_role(txn, lease, counted, is_missing).map(drop)).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Stops counting all folders except these.

@@ -118,6 +118,12 @@ impl CountedCredential for TokenEntry {
 }
 
 impl TokenEntry {
+    /// Returns the role or user of the login, or the token role.
+    pub(crate) fn login_role(&self) -> &str {
+        let of_login = ["role_name", "role", "cert_name", "username"].iter().find_map(|name| self.meta.get(*name));
+        of_login.filter(|_| !self.path.contains("auth/token/create")).unwrap_or(&self.role)
+    }
+
     /// Reports whether the token is valid at `now`.
     pub fn is_live(&self, now: Timestamp) -> bool {
         !self.is_revoked && self.expires_ms.is_none_or(|expires| now.0 < expires)

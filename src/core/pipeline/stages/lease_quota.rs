@@ -1,14 +1,12 @@
 //! Lease count quotas, which apply before leases are written. Not here: the rules and the counting (`access::quota`).
 
 use super::Stages;
-use crate::access::quota::leases::LeaseReservation;
+use crate::access::quota::leases::{LeaseReservation, count_for_role};
 use crate::access::quota::metrics;
-use crate::access::token::entry::{read_entry, write_entry};
 use crate::base::{Response, keys, portable};
 use crate::pipeline::prepare::AuthorizedRequest;
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
-use coffer_types::RowKey;
 
 impl Stages {
     /// Reserves quota for the leases that `txn` creates, until they are committed. Requests of root tokens are never rejected.
@@ -35,7 +33,10 @@ impl Stages {
         let role = if rules.lease_counts.tell_roles(path) { target.login_role(&ctx.request.data, txn)? } else { None };
         let quota = rules.lease_counts.find(&target.mounted.mount.namespace.path, path, role.as_deref().or(request.plugin_role.as_deref()));
         if let Some(role) = quota.map(|quota| &quota.rule.place.role).filter(|role| !role.is_empty()) {
-            leases.extend(count_for_role(txn, &leases, &format!("{}{role}", target.mounted.mount.path))?);
+            let role = format!("{}{role}", target.mounted.mount.path);
+            for lease in leases.clone() {
+                leases.extend(count_for_role(txn, &lease.path, &role, |_| true)?);
+            }
         }
         if identity.token.as_ref().is_some_and(|token| token.entry.is_root()) {
             return Ok(None);
@@ -47,18 +48,4 @@ impl Stages {
         metrics::too_many_leases(&quota.name);
         Err(EngineError::TooMany(format!("request path {path:?}: lease count quota exceeded")))
     }
-}
-
-/// Counts the tokens of the new `leases` for `role` until they expire. Returns the index rows.
-fn count_for_role(txn: &mut Txn, leases: &[RowKey], role: &str) -> Result<Vec<RowKey>, EngineError> {
-    let mut rows = Vec::new();
-    for lease in leases {
-        let Some((_, key)) = lease.path.rsplit_once("/h") else { continue };
-        let Some(mut entry) = read_entry(txn, key)? else { continue };
-        role.clone_into(&mut entry.counted_role);
-        write_entry(txn, key, &entry);
-        txn.put_json(keys::lease_of_role(role, key), &true);
-        rows.push(keys::lease_of_role(role, key));
-    }
-    Ok(rows)
 }
