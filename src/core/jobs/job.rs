@@ -175,8 +175,15 @@ pub struct Job {
     pub progress: Progress,
     /// Time of the first submission.
     pub started_ms: u64,
-    /// Time of the last change.
+    /// Time of the last change; zero once the result was expired early.
     pub updated_ms: u64,
+}
+
+impl Job {
+    /// Reports whether the job only waits for the deletion of its result.
+    pub fn is_expired(&self) -> bool {
+        self.updated_ms == 0
+    }
 }
 
 /// Progress of an attempt, in leases, rows or objects.

@@ -148,6 +148,12 @@ impl JobStore {
         self.update(txn, Job { state: JobState::Cancelled, ..job });
     }
 
+    /// Ends the retention of a job that has stopped. The runner deletes its rows.
+    pub fn expire(&self, txn: &mut Txn, job: Job) {
+        // Another submission wakes the runner.
+        txn.put_json(keys::job(&job.spec.kind.job_id()), &Job { updated_ms: 0, submissions: job.submissions + 1, ..job });
+    }
+
     fn update(&self, txn: &mut Txn, job: Job) {
         let id = job.spec.kind.job_id();
         if job.spec.kind.is_undo() && !job.state.is_active() {

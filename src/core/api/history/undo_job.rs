@@ -13,7 +13,7 @@ use coffer_sdk::{Call, EngineError, Field, Reply, WriteScope};
 use coffer_types::object;
 use coffer_types::undo::UndoPager;
 
-/// Each job keeps its result for a day.
+/// Of one namespace. A job keeps its result for a day, unless a new one needs its place.
 const STORED_JOBS_MAX: usize = 100;
 
 pub(super) const FIELDS: &[Field] = &[Field::new("page", Integer, "Number of the page of the result.").with_default("0")];
@@ -23,9 +23,13 @@ pub(super) fn start(api: &HistoryApi, call: &Call<'_>, txn: &mut Txn, selection:
     if data.0.contains_key("after") {
         return Err(EngineError::invalid("a job sends all pages: omit after"));
     }
-    let stored_jobs = api.jobs.requested(&mut txn.fork())?.iter().filter(|job| job.spec.kind.is_undo()).count();
-    if stored_jobs >= STORED_JOBS_MAX {
-        return Err(EngineError::Invalid(format!("this cluster has run {STORED_JOBS_MAX} undo jobs within a day: omit job")));
+    let mut stored = api.jobs.requested(&mut txn.fork())?;
+    stored.retain(|job| job.spec.kind.is_undo() && job.spec.namespace == call.mount.namespace.id && !job.is_expired());
+    if stored.len() >= STORED_JOBS_MAX {
+        let oldest = stored.into_iter().filter(|job| !job.state.is_active()).min_by_key(|job| job.updated_ms);
+        let is_full =
+            || EngineError::Invalid(format!("this namespace has {STORED_JOBS_MAX} running undo jobs: wait for one, or cancel it"));
+        api.jobs.expire(txn, oldest.ok_or_else(is_full)?);
     }
 
     let (from, to) = (selection.from.rfc3339(), selection.to.rfc3339());

@@ -67,9 +67,9 @@ impl UndoRun<'_> {
         let latest = &mut if current.exists(row)? { current.fork() } else { history.begin_for_undo(current, target.last, rows)? };
         let time = target.before.time();
         let includes_credentials = self.named_credential(object).is_some();
-        match (&object.handler, engine) {
+        let mut damaged = target.first_conflict.map(|stamp| history.begin_for_undo(current, stamp, rows)).transpose()?;
+        let (outcome, has_conflict) = match (&object.handler, engine) {
             (Handler::Core(_, kind), _) => {
-                let mut damaged = target.first_conflict.map(|stamp| history.begin_for_undo(current, stamp, rows)).transpose()?;
                 let mut undo = CoreUndo {
                     call,
                     options: self.options,
@@ -87,13 +87,9 @@ impl UndoRun<'_> {
                     includes_credentials,
                     report,
                 };
-                let outcome = kind.undo(&mut undo);
-                if undo.damaged.is_none() {
-                    target.conflict = None;
-                }
-                outcome
+                (kind.undo(&mut undo), undo.damaged.is_some())
             }
-            (Handler::Engine(phase, undo, mounted), Some((kind, backend))) => {
+            (Handler::Engine(phase, restore, mounted), Some((kind, backend))) => {
                 let mount = &mounted.mount;
                 let timeline = &MountTimeline { history, reader, present: current.fork(), mount, kind, since: target.before };
                 let deletions = if *phase == Phase::Keys { reader.deletions(row, target.before)? } else { Vec::new() };
@@ -101,7 +97,7 @@ impl UndoRun<'_> {
                     deletions.into_iter().map(|stamp| history.begin_for_undo(current, stamp, rows)).collect::<Result<Vec<_>, _>>()?;
                 let deleted = views.iter_mut().map(|txn| txn.storage(&mount.id, mount.scope, kind.local)).collect();
                 let [former, latest, current] = [former, latest, current].map(|txn| txn.storage(&mount.id, mount.scope, kind.local));
-                undo(&mut Undo {
+                let mut undo = Undo {
                     call,
                     mount,
                     engine: backend.engine(),
@@ -110,14 +106,20 @@ impl UndoRun<'_> {
                     time,
                     former,
                     latest,
+                    damaged: damaged.as_mut().map(|txn| txn.storage(&mount.id, mount.scope, kind.local)),
                     deleted,
                     timeline,
                     current,
                     includes_credentials,
                     report,
-                })
+                };
+                (restore(&mut undo), undo.damaged.is_some())
             }
-            _ => Ok(UndoOutcome::Unchanged),
+            _ => return Ok(UndoOutcome::Unchanged),
+        };
+        if !has_conflict {
+            target.conflict = None;
         }
+        outcome
     }
 }

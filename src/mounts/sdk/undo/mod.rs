@@ -105,6 +105,8 @@ pub struct Undo<'a> {
     pub former: Storage<'a>,
     /// The last state in which the object existed: the present one, unless the object is deleted.
     pub latest: Storage<'a>,
+    /// The state after the selected changes, if others have changed the object since. A function that keeps their changes takes it.
+    pub damaged: Option<Storage<'a>>,
     /// For [`Phase::Keys`], the state before each deletion since `former`, oldest first. Clients may have used each of these keys.
     pub deleted: Vec<Storage<'a>>,
     /// All states since `former`.

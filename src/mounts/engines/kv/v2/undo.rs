@@ -40,9 +40,12 @@ pub(in crate::kv) fn restore_secret(undo: &mut Undo<'_>) -> Result<UndoOutcome, 
     let path = undo.name;
     let now = undo.call.now;
     let current = load(&mut undo.current, path)?;
-    let Some(former) = load(&mut undo.former, path)? else {
+    let Some(mut former) = load(&mut undo.former, path)? else {
         return Ok(current.map_or(UndoOutcome::Unchanged, |current| erase(undo, &current)));
     };
+    if let Some(current) = &current {
+        keep_later_labels(undo, &mut former, current)?;
+    }
     let former_value = newest_value(&mut undo.former, path, &former, undo.time)?;
     let mut record = match &current {
         Some(current) => current.clone(),
@@ -66,6 +69,22 @@ pub(in crate::kv) fn restore_secret(undo: &mut Undo<'_>) -> Result<UndoOutcome, 
     }
     rollback.apply(undo.call, &mut undo.current, path, record)?;
     Ok(UndoOutcome::Restored)
+}
+
+/// Resolves the conflict with other callers that have changed only `custom_metadata`: their changes are applied to `former`.
+fn keep_later_labels(undo: &mut Undo<'_>, former: &mut KeyRecord, current: &KeyRecord) -> Result<(), EngineError> {
+    let Some(storage) = &mut undo.damaged else { return Ok(()) };
+    let Some(damaged) = load(storage, undo.name)? else { return Ok(()) };
+    let unlabelled = |record: &KeyRecord| KeyRecord { custom_metadata: None, updated_ms: 0, last_updated_by: None, ..record.clone() };
+    if unlabelled(&damaged) != unlabelled(current) {
+        return Ok(());
+    }
+    let [before, after, mut labels] = [&damaged, current, former].map(|record| record.custom_metadata.clone().unwrap_or_default());
+    labels.retain(|name, _| after.contains_key(name) || !before.contains_key(name));
+    labels.extend(after.into_iter().filter(|(name, value)| before.get(name) != Some(value)));
+    former.custom_metadata = (former.custom_metadata.is_some() || !labels.is_empty()).then_some(labels);
+    undo.damaged = None;
+    Ok(())
 }
 
 fn erase(undo: &mut Undo<'_>, record: &KeyRecord) -> UndoOutcome {
