@@ -46,24 +46,23 @@ pub fn ask() -> bool {
     is_yes(&mut std::io::stdin().lock())
 }
 
-/// Returns the value of a switch that has no safe default. If it is missing, a terminal prompts for it. Scripts get a warning and `false`.
+/// Returns the value of a switch that has no safe default. If it is missing, a terminal prompts for it. Scripts get `None`.
 ///
 /// # Errors
 /// If the response is neither `yes` nor `no`.
-pub fn switch(run: &Invocation, flag: &str, risk: &str) -> Result<bool, Failure> {
+pub fn switch(run: &Invocation, flag: &str, risk: &str) -> Result<Option<bool>, Failure> {
     if run.parsed.has(flag) {
-        return Ok(run.is(flag));
+        return Ok(Some(run.is(flag)));
     }
     if !run.may_ask() || !prompt::is_terminal() || !std::io::stderr().is_terminal() {
-        run.warn(&format!("WARNING! {risk} -{flag}=false omits this warning."));
-        return Ok(false);
+        return Ok(None);
     }
     run.warn(risk);
     eprint!("Use -{flag}? Type yes or no: ");
     let mut line = String::new();
     match std::io::stdin().read_line(&mut line).map(|_| line.trim()) {
-        Ok("yes") => Ok(true),
-        Ok("no") => Ok(false),
+        Ok("yes") => Ok(Some(true)),
+        Ok("no") => Ok(Some(false)),
         _ => Err(Failure::local("Nothing was changed.")),
     }
 }

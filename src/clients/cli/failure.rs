@@ -1,4 +1,4 @@
-//! Errors of commands: text and exit code.
+//! Outcomes of commands: complete, partial or failed, with text and exit code.
 //!
 //! Scripts depend on the exit codes: 1 is an error of this client (usage, files, flags), 2 an error or missing data on the server.
 //! Not here: error texts of servers (`call_error`).
@@ -48,8 +48,30 @@ impl Failure {
     }
 }
 
-/// Result of a command: exit code, or failure.
-pub type Outcome = Result<u8, Failure>;
+/// How a command has ended, unless it has failed or was refused.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Ending {
+    /// All work is done.
+    Complete,
+    /// Work is left, which the text names.
+    Partial(String),
+    /// The command has run a check or another program, whose result is this exit code.
+    Verdict(u8),
+}
+
+impl Ending {
+    /// Returns the exit code, or the failure that names the remaining work.
+    pub fn exit_code(self) -> Result<u8, Failure> {
+        match self {
+            Self::Complete => Ok(0),
+            Self::Partial(left) => Err(Failure::remote(left)),
+            Self::Verdict(code) => Ok(code),
+        }
+    }
+}
+
+/// Result of a command.
+pub type Outcome = Result<Ending, Failure>;
 
 impl From<coffer_authority::AuthorityError> for Failure {
     fn from(error: coffer_authority::AuthorityError) -> Self {

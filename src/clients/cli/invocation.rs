@@ -16,7 +16,7 @@ use super::client::{Client, Notices};
 use super::command::Command;
 use super::config::{Connection, Format};
 use super::explain::OutputOnly;
-use super::failure::{Failure, Outcome};
+use super::failure::{Ending, Failure, Outcome};
 use super::output::stdout::Stdout;
 use super::output::value::go_text;
 use super::output::{json, screen, secret, table, yaml};
@@ -26,6 +26,8 @@ use coffer_types::point_in_time::AT_HEADER;
 
 /// Maximum line length of wrapped text.
 pub const LINE_LENGTH_MAX: usize = 78;
+
+const DEFERRED: &str = "The request waits for approval, and has no effect until you unwrap its token.";
 
 /// Run of a command.
 pub struct Invocation {
@@ -185,7 +187,10 @@ impl Invocation {
             "kv put" => wants_token,
             name => ["read", "write", "list", "patch", "kv get", "kv list"].contains(&name),
         };
-        Some(self.show_secret(self.notices.deferred.get()?).map(|_| if prints_responses { 0 } else { 2 }))
+        Some(
+            self.show_secret(self.notices.deferred.get()?)
+                .map(|ending| if prints_responses { ending } else { Ending::Partial(DEFERRED.into()) }),
+        )
     }
     /// Prints where the data that the command has removed remains: at other sites, and in the history.
     pub fn show_remains(&self) {
@@ -281,7 +286,7 @@ impl Invocation {
                 self.print(&text);
             }
         }
-        Ok(0)
+        Ok(Ending::Complete)
     }
     /// Like [`Self::show_secret`], for a response that the server returns only once.
     ///
@@ -310,7 +315,7 @@ impl Invocation {
             Format::Yaml => self.print(&yaml::document(&value)),
             _ => self.print_bare(&go_text(&value)),
         }
-        Ok(0)
+        Ok(Ending::Complete)
     }
     /// Prints names. A table has a heading.
     pub fn show_list(&self, heading: &str, names: &[String]) {

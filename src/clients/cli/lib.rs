@@ -64,7 +64,6 @@ use config::{FIELD_FLAGS, FORMAT_FLAGS};
 pub use diagnose::{CheckReport, CheckStatus, Diagnose, DiagnoseRequest};
 pub use event_stream::{CloseGuard, EventStream, SubscribeError};
 pub use failure::Failure;
-use failure::Outcome;
 use invocation::Invocation;
 pub use invocation::members_of;
 pub use migrate::TranslateBackup;
@@ -131,7 +130,7 @@ pub fn run(args: Vec<String>, local: LocalTools) -> ExitCode {
     }
 }
 
-fn print_early_result(failure: Failure) -> Outcome {
+fn print_early_result(failure: Failure) -> Result<u8, Failure> {
     if !failure.is_output {
         return Err(failure);
     }
@@ -140,7 +139,7 @@ fn print_early_result(failure: Failure) -> Outcome {
     stdout.check().map(|()| failure.code)
 }
 
-fn dispatch(program: &str, words: &[String], local: LocalTools) -> Outcome {
+fn dispatch(program: &str, words: &[String], local: LocalTools) -> Result<u8, Failure> {
     match words.first().map(String::as_str) {
         Some("-v" | "-version" | "--version") => return Err(Failure::output(commands::version_text(program))),
         Some("-h" | "-help" | "--help") => return Err(Failure::output(help::of(program, words.get(1..).unwrap_or_default()))),
@@ -174,15 +173,15 @@ fn dispatch(program: &str, words: &[String], local: LocalTools) -> Outcome {
     Err(Failure { code: 127, ..Failure::local(help::program(program)) })
 }
 
-fn run_command(program: &str, command: &'static command::Command, parsed: Parsed, local: LocalTools) -> Outcome {
+fn run_command(program: &str, command: &'static command::Command, parsed: Parsed, local: LocalTools) -> Result<u8, Failure> {
     let mut invocation = Invocation::new(program, command, parsed, local)?;
     if config::is_set("SRV_LOOKUP")? {
         invocation.warn("WARNING! VAULT_SRV_LOOKUP has no effect: put the host and the port into VAULT_ADDR");
     }
     let outcome = (command.run)(&mut invocation);
     invocation.show_remains();
-    let code = invocation.show_deferred().unwrap_or(outcome)?;
+    let ending = invocation.show_deferred().unwrap_or(outcome)?;
     invocation.check_printed()?;
     invocation.stdout.check()?;
-    Ok(code)
+    ending.exit_code()
 }

@@ -1,6 +1,6 @@
 //! Prompts: hidden input on a terminal, otherwise one line of standard input.
 
-use std::io::{BufRead, IsTerminal, Write};
+use std::io::{self, BufRead, IsTerminal, Read, Write};
 
 use super::failure::Failure;
 use coffer_types::{Secret, text};
@@ -52,13 +52,15 @@ pub fn unseal_keys(count: u8, is_allowed: bool) -> Result<Vec<Secret<String>>, F
     Ok(keys)
 }
 
-/// Returns the first line without surrounding blanks.
+/// Returns the next line that isn't empty, without surrounding blanks.
 fn line_of(input: &mut dyn BufRead) -> Result<String, Failure> {
     let failed = |error: String| Failure::local(format!("cannot read standard input: {error}"));
-    let mut bytes = Vec::new();
-    input.read_until(b'\n', &mut bytes).map_err(|error| failed(error.to_string()))?;
+    let is_line_end = |byte: &io::Result<u8>| matches!(byte, Ok(b'\r' | b'\n'));
+    let line = input.bytes().skip_while(is_line_end).take_while(|byte| !is_line_end(byte));
+    let mut bytes = line.collect::<io::Result<Vec<u8>>>().map_err(|error| failed(error.to_string()))?;
     if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) {
-        // In UTF-16, this byte is only a part of the line end.
+        // In UTF-16, that byte was only a part of the line end.
+        bytes.extend((bytes.len() % 2 == 1 || input.fill_buf().is_ok_and(|rest| !rest.is_empty())).then_some(b'\n'));
         input.read_to_end(&mut bytes).map_err(|error| failed(error.to_string()))?;
     }
     let text = text::decode(bytes).map_err(|error| failed(error.to_string()))?;
@@ -74,6 +76,9 @@ mod tests {
         let wide: Vec<u8> = "\u{feff}key=\r\nmore\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
         for bytes in [&b"key="[..], b" key= \r\nmore", b"key=\rmore\r", "\u{feff}key=\n".as_bytes(), &wide] {
             assert_eq!(line_of(&mut &*bytes).unwrap(), "key=", "{bytes:?}");
+        }
+        for mut lines in [&b"a\rb\r"[..], b"a\r\nb\r\n", b"a\n\nb"] {
+            assert_eq!([(); 3].map(|()| line_of(&mut lines).unwrap()), ["a", "b", ""]);
         }
         assert!(line_of(&mut &b"M\xfcller\n"[..]).unwrap_err().text.contains("line 1 is not UTF-8"));
     }

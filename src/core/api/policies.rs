@@ -131,7 +131,7 @@ fn write(call: &Call<'_>, txn: &mut Txn, is_old: bool) -> Result<Reply, EngineEr
     };
     let began = Instant::now();
     let text = decoded(&text).unwrap_or(text);
-    let policy = Policy::parse(&text).and_then(|policy| policy.check_control_groups().map(|()| policy));
+    let policy = Policy::parse(&text).and_then(|policy| policy.check_restrictions().map(|()| policy));
     let policy = policy.map_err(|error| EngineError::invalid(format!("failed to parse policy: {error}")))?;
     for group in missing_groups(&policy, &call.mount.namespace.id, txn)? {
         reply = reply.warn(format!("the group {group:?} of a control_group does not exist"));

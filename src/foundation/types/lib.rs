@@ -54,3 +54,6 @@ pub use secret::Secret;
 pub use time::{Clock, SystemClock, Timestamp, Ttl, TtlError, go_duration};
 pub use url_credentials::{split_credentials, without_credentials};
 pub use version::{API_VERSION, ENTERPRISE_API_VERSION, MISSING_FEATURE, build_date, is_release, release, set_build};
+
+/// The capabilities of policy rules, sorted.
+pub const CAPABILITIES: [&str; 10] = ["create", "delete", "deny", "list", "patch", "read", "recover", "subscribe", "sudo", "update"];

@@ -1,6 +1,7 @@
 //! Short tests that need only Coffer: `make test`.
 
 mod agent;
+mod every_command;
 mod agent_clouds {
     mod azure;
     mod gcp;

@@ -90,7 +90,7 @@ fn a_copy_asks_before_it_leaves_credentials_in_the_target() {
     let is_valid = || target.active().get("auth/token/lookup-self", created["auth"]["client_token"].as_str().unwrap()).unwrap().0 == 200;
     let copy =
         format!("VAULT_TARGET_TOKEN={} coffer operator copy -accept=all -target=http://127.0.0.1:{}", target.root, target.active().port);
-    check(&source, &copy, "WARNING! The target has tokens");
+    check(&source, &format!("{copy} || [ $? = 2 ]"), "Nothing was changed: pass -revoke or -revoke=false");
     for (response, expected) in [("no\n", true), ("yes\n", false)] {
         let (is_success, output) = run(source.active(), &source.root, &["script", "-qec", &copy, "typescript"], response);
         assert!(is_success && output.contains("Use -revoke?") && is_valid() == expected, "{output}");

@@ -15,6 +15,10 @@ pub struct ScriptedServer {
 impl ScriptedServer {
     /// Serves until the test's process ends. `respond` receives the head and body of a request, and returns the complete response.
     pub fn start(respond: impl Fn(&str) -> String + Send + 'static) -> Self {
+        Self::start_binary(move |request| respond(request).into_bytes())
+    }
+
+    pub fn start_binary(respond: impl Fn(&str) -> Vec<u8> + Send + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let server = Self { url: format!("http://{}", listener.local_addr().unwrap()), requests: Arc::default() };
         let requests = server.requests.clone();
@@ -23,7 +27,7 @@ impl ScriptedServer {
                 let Some(request) = read_request(&stream) else { continue };
                 let response = respond(&request);
                 requests.lock().push(request);
-                let _ = stream.write_all(response.as_bytes());
+                let _ = stream.write_all(&response);
             }
         });
         server

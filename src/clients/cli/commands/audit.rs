@@ -6,7 +6,7 @@ use super::mounts::{entries, text};
 use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
 use crate::output::json::sorted;
 use crate::output::table;
@@ -64,7 +64,7 @@ fn enable(run: &mut Invocation) -> Outcome {
     body.insert("local".into(), run.is("local").into());
     run.run_action(&ApiCall::put(format!("sys/audit/{}", clean_path(&path)), Value::Object(body)), "Error enabling audit device")?;
     run.print_message(&format!("Success! Enabled the {kind} audit device at: {path}"));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn disable(run: &mut Invocation) -> Outcome {
@@ -72,7 +72,7 @@ fn disable(run: &mut Invocation) -> Outcome {
     let path = mount_path(run.arg(0));
     run.run_action(&ApiCall::delete(format!("sys/audit/{}", clean_path(&path))), "Error disabling audit device")?;
     run.print_message(&format!("Success! Disabled audit device (if it was enabled) at: {path}"));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn list(run: &mut Invocation) -> Outcome {
@@ -81,12 +81,12 @@ fn list(run: &mut Invocation) -> Outcome {
     if run.is_structured() {
         let all: Map<String, Value> = entries.into_iter().map(|(path, entry)| (path, Value::Object(entry))).collect();
         run.print_structured(&sorted(&Value::Object(all)));
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     if entries.is_empty() {
         // Standard output, like Vault's client: an empty list is a result, not an error.
         run.print("No audit devices are enabled.");
-        return Ok(2);
+        return Ok(Ending::Verdict(2));
     }
     if run.is("detailed") {
         let rows = entries
@@ -108,5 +108,5 @@ fn list(run: &mut Invocation) -> Outcome {
     for (path, entry) in entries.iter().filter(|(_, entry)| entry.contains_key("error")) {
         run.warn(&format!("{path} accepts no records: {}", text(entry, "error")));
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }

@@ -8,7 +8,7 @@ use super::mounts::{entries, move_mount, print_detailed, print_entries, text};
 use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
 use crate::output::table;
 use crate::route::{clean_path, mount_path};
@@ -121,7 +121,7 @@ fn enable(run: &mut Invocation) -> Outcome {
     let body = flags::enable_body(run, &kind);
     run.run_action(&ApiCall::post(format!("sys/auth/{}", clean_path(&path)), body), &format!("Error enabling {kind} auth"))?;
     run.print_message(&format!("Success! Enabled {kind} auth method at: {path}"));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn disable(run: &mut Invocation) -> Outcome {
@@ -130,7 +130,7 @@ fn disable(run: &mut Invocation) -> Outcome {
     let call = ApiCall::delete(format!("sys/auth/{}", clean_path(&path)));
     call_with_job(run, &call, &format!("auth/{path}"), &format!("Error disabling auth method at {path}"))?;
     run.print_message(&format!("Success! Disabled the auth method (if it existed) at: {path}"));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn lockout_of(run: &Invocation) -> Map<String, Value> {
@@ -162,7 +162,7 @@ fn tune(run: &mut Invocation) -> Outcome {
     let call = ApiCall::post(format!("sys/mounts/auth/{}/tune", clean_path(&path)), Value::Object(body));
     run.run_action(&call, &format!("Error tuning auth method {path}"))?;
     run.print_message(&format!("Success! Tuned the auth method at: {path}"));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn move_method(run: &mut Invocation) -> Outcome {
@@ -195,7 +195,7 @@ fn list(run: &mut Invocation) -> Outcome {
             .collect();
         run.print(&table::with_heading(&["Path", "Type", "Accessor", "Description", "Version"], rows));
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 /// Login command of each auth method.
@@ -231,7 +231,7 @@ fn help(run: &mut Invocation) -> Outcome {
         Failure::local(format!("No help for the auth method {argument}: see `{} path-help auth/{argument}`", run.program))
     })?;
     run.print(&format!("Usage: {} {line}\n\n  Logs in with the {kind} auth method. Prompts for a missing password or token.", run.program));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 #[cfg(test)]

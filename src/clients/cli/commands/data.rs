@@ -10,7 +10,7 @@ use crate::command::{Command, OutputKind};
 use crate::condition_flags::{ETAG, IF_ABSENT, IF_MATCH};
 use crate::config::{Format, is_set};
 use crate::confirm;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::{Invocation, keys_of};
 use crate::output::{json, table, value::go_text};
 use crate::time_flags::AT;
@@ -107,7 +107,7 @@ fn read(run: &mut Invocation) -> Outcome {
     if run.format == Format::Raw {
         let response = client.send(&call).map_err(|error| not_found(error, &path, &operation))?;
         run.print(&String::from_utf8_lossy(&response.body));
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     match client.find(&call).map_err(|error| error.during(&operation))? {
         Some(envelope) => run.show_secret(&envelope),
@@ -156,7 +156,7 @@ pub fn show_listing(run: &Invocation, response: Option<Map<String, Value>>, path
     let Some(names) = keys_of(&envelope) else {
         // With warnings, an empty result is not an error: they contain the reason.
         let has_warnings = envelope.get("warnings").and_then(Value::as_array).is_some_and(|warnings| !warnings.is_empty());
-        return if has_warnings && !run.is_structured() { Ok(0) } else { nothing(run, "No entries found at") };
+        return if has_warnings && !run.is_structured() { Ok(Ending::Complete) } else { nothing(run, "No entries found at") };
     };
     let details = envelope.get("data").and_then(|members| members.get("key_info")).and_then(Value::as_object);
     let is_detailed = run.is("detailed") || is_set("DETAILED")?;
@@ -165,7 +165,7 @@ pub fn show_listing(run: &Invocation, response: Option<Map<String, Value>>, path
         _ if run.is_structured() && run.is("detailed") => run.print_structured(&json::envelope(&envelope)),
         _ => run.show_list("Keys", &names),
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn show_details(run: &Invocation, envelope: &Map<String, Value>, names: &[String], details: &Map<String, Value>) {
@@ -221,7 +221,7 @@ pub fn show_written(run: &Invocation, response: Option<Map<String, Value>>, path
         Some(envelope) => run.show_secret(&envelope),
         None => {
             run.print_message(&format!("Success! Data written to: {path}"));
-            Ok(0)
+            Ok(Ending::Complete)
         }
     }
 }
@@ -242,7 +242,7 @@ fn delete(run: &mut Invocation) -> Outcome {
         }
         None => {
             run.print_message(&format!("Success! Data deleted (if it existed) at: {}", call.path));
-            Ok(0)
+            Ok(Ending::Complete)
         }
     }
 }
@@ -269,7 +269,7 @@ fn unwrap(run: &mut Invocation) -> Outcome {
         None if run.is_structured() => Err(Failure::silent(2)),
         None => {
             run.print_message("Successfully unwrapped. There was no data in the wrapped secret.");
-            Ok(0)
+            Ok(Ending::Complete)
         }
     }
 }
@@ -280,9 +280,9 @@ fn path_help(run: &mut Invocation) -> Outcome {
     let response = run.run_call(&call, "Error retrieving help")?.unwrap_or_default();
     if run.is_structured() {
         run.print_structured(&Value::Object(response));
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     let help = response.get("help").or_else(|| response.get("data").and_then(|members| members.get("help")));
     run.print(help.and_then(Value::as_str).unwrap_or_default().trim_end());
-    Ok(0)
+    Ok(Ending::Complete)
 }

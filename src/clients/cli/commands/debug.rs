@@ -17,7 +17,7 @@ use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::client::Client;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
 use crate::named_file;
 
@@ -143,7 +143,7 @@ fn debug(run: &mut Invocation) -> Outcome {
         fs::remove_dir_all(&folder).map_err(written)?;
     }
     run.print(&format!("Success! Bundle written to: {}", if is_archive { &archive } else { &folder }.display()));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 /// Returns the folder for `-output`, which may name the archive.

@@ -17,7 +17,7 @@ use crate::call::ApiCall;
 use crate::client::Client;
 use crate::command::{Command, OutputKind};
 use crate::config::Connection;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::{Invocation, keys_of};
 use crate::progress::with_line;
 use crate::survey::read_report;
@@ -71,7 +71,7 @@ fn drill(run: &mut Invocation) -> Outcome {
         } else {
             run.print(&format!("The set would survive the loss of {site}, and lose no acknowledged write."));
         }
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     create_mount(&observer)?;
     if let Err(failure) = start(&observer, false) {
@@ -205,5 +205,5 @@ fn show(run: &Invocation, site: &str, [before, after]: [&Report; 2], writes: &Wr
     if !writes.have_resumed {
         return failure("writes had not resumed when the silence ended. Choose a duration well above failover_timeout");
     }
-    if has_returned { Ok(0) } else { failure(&format!("{site} has not returned")) }
+    if has_returned { Ok(Ending::Complete) } else { failure(&format!("{site} has not returned")) }
 }

@@ -4,7 +4,7 @@ use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
 use crate::event_stream::EventStream;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
 
 pub const COMMANDS: &[Command] = &[Command {
@@ -34,5 +34,5 @@ fn subscribe(run: &mut Invocation) -> Outcome {
     {
         run.print(&event);
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }

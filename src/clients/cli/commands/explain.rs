@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::fields::{items, text, texts};
 use crate::invocation::{Invocation, members_of};
 use crate::output::table;
@@ -80,14 +80,14 @@ fn explain(run: &mut Invocation) -> Outcome {
             run.print(&format!("  {label:<18}{value}"));
         }
     }
-    Ok(if is_allowed { 0 } else { DENIED })
+    Ok(Ending::Verdict(if is_allowed { 0 } else { DENIED }))
 }
 
 fn who_can(run: &mut Invocation) -> Outcome {
     let report = query(run, "who-can", Map::new())?;
     if run.is_structured() {
         run.print_structured(&report);
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     let row = |entry: &Value| {
         let condition = if entry["conditional"] == true { " (with conditions)" } else { "" };
@@ -101,5 +101,5 @@ fn who_can(run: &mut Invocation) -> Outcome {
     }
     run.print("\nNot listed:");
     texts(&report, "unknown").for_each(|callers| run.print(&format!("* {callers}")));
-    Ok(0)
+    Ok(Ending::Complete)
 }

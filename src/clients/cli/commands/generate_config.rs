@@ -12,7 +12,7 @@ use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::client::Client;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::{Invocation, keys_of, members_of};
 use crate::route::clean_path;
 use crate::token_file;
@@ -75,7 +75,7 @@ fn generate(run: &mut Invocation) -> Outcome {
     fs::write(&file, text).map_err(|error| Failure::local(format!("cannot write {file}: {error}")))?;
     run.print_message(&format!("Success! Wrote the configuration to: {file}"));
     run.warn("The agent logs in with your own token through the method token_file. Use another method in production");
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 /// Returns the secret at a path of the command line or of the API, which has `data/` after a versioned mount.

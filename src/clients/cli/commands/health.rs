@@ -7,7 +7,7 @@ use super::operator::inspect::byte_size;
 use super::operator::{DR_TOKEN, client_with_dr_token};
 use crate::client::Client;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
 use crate::output::{table, value::go_text};
 use crate::set_folder::{ListedNode, SetFolder};
@@ -49,11 +49,11 @@ fn health(run: &mut Invocation) -> Outcome {
     } else {
         run.print(&render(&report));
     }
-    Ok(match report.severity {
+    Ok(Ending::Verdict(match report.severity {
         Severity::Ok | Severity::Notice => 0,
         Severity::Warning => 3,
         Severity::Critical => 4,
-    })
+    }))
 }
 
 fn probe_listed(client: &Client, listed: &[ListedNode]) -> Result<Report, Failure> {

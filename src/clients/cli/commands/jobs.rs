@@ -10,7 +10,7 @@ use crate::call::ApiCall;
 use crate::call_error::CallError;
 use crate::client::Client;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::fields::text;
 use crate::invocation::{Invocation, members_of};
 use crate::output::table;
@@ -70,7 +70,7 @@ fn jobs(run: &mut Invocation) -> Outcome {
         with_bar(&client, |job| job["id"] == id, || wait(&client, &id))?;
         run.print_message(&format!("Success! Finished job: {id}"));
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn list(run: &Invocation, client: &Client) -> Outcome {
@@ -91,7 +91,7 @@ fn list(run: &Invocation, client: &Client) -> Outcome {
             table::with_heading(&["ID", "Type", "Path", "State", "Progress", "Error"], jobs.iter().map(row).collect()).trim_end(),
         );
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 /// Waits for a job that exists. A cleanup is no longer listed after its success.

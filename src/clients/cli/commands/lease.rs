@@ -6,7 +6,7 @@ use super::jobs::call_with_job;
 use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
 use crate::route::clean_path;
 
@@ -103,5 +103,5 @@ fn revoke(run: &mut Invocation) -> Outcome {
     };
     call_with_job(run, &call, &prefix, &operation)?;
     run.print_message(if sync || run.is("force") { &done } else { "All revocation operations queued successfully!" });
-    Ok(0)
+    Ok(Ending::Complete)
 }

@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
-use crate::failure::Outcome;
+use crate::failure::{Ending, Outcome};
 use crate::invocation::{Invocation, members_of};
 use crate::output::table;
 use crate::output::value::go_text;
@@ -65,7 +65,7 @@ fn show(run: &Invocation, records: Vec<Value>, columns: &[(&str, &str)]) -> Outc
     } else {
         run.print_message(table::with_heading(&headings, records.iter().map(row).collect()).trim_end());
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn list(run: &mut Invocation) -> Outcome {
@@ -103,5 +103,5 @@ fn revoke_entity(run: &mut Invocation) -> Outcome {
     let call = ApiCall::put(format!("sys/leases/revoke-entity/{id}"), json!({ "force": run.is("force") }));
     run.run_action(&call, &format!("Error revoking the leases of entity {id}"))?;
     run.print_message(&format!("Success! Revoked the tokens of entity {id}. Each cluster revokes its leases in the background."));
-    Ok(0)
+    Ok(Ending::Complete)
 }

@@ -2,7 +2,7 @@
 
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::{Invocation, keys_of};
 use crate::output::{table, value::go_text};
 use crate::token_file;
@@ -50,7 +50,7 @@ pub fn version_text(program: &str) -> String {
 
 fn version(run: &mut Invocation) -> Outcome {
     run.print(&version_text(&run.program));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn version_history(run: &mut Invocation) -> Outcome {
@@ -60,7 +60,7 @@ fn version_history(run: &mut Invocation) -> Outcome {
     let envelope = response.ok_or_else(|| Failure::remote("No version history found"))?;
     if run.is_structured() {
         run.print_structured(&crate::output::json::envelope(&envelope));
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     let details = envelope.get("data").and_then(|members| members.get("key_info"));
     let of = |name: &str, field: &str| {
@@ -77,7 +77,7 @@ fn version_history(run: &mut Invocation) -> Outcome {
         .map(|name| vec![name.clone(), of(&name, "timestamp_installed"), of(&name, "build_date")])
         .collect();
     run.print(&table::with_heading(&["Version", "Installation Time", "Build Date"], rows));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn print_token(run: &mut Invocation) -> Outcome {
@@ -86,5 +86,5 @@ fn print_token(run: &mut Invocation) -> Outcome {
         Some(token) => run.print(token.expose()),
         None => run.print(""),
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader};
 use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
-use crate::failure::Outcome;
+use crate::failure::{Ending, Outcome};
 use crate::invocation::Invocation;
 
 pub const COMMANDS: &[Command] = &[Command {
@@ -37,5 +37,5 @@ fn monitor(run: &mut Invocation) -> Outcome {
             break;
         }
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }

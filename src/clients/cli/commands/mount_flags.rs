@@ -20,8 +20,9 @@ pub const PLUGIN_VERSION: Flag = Flag::text("plugin-version", "Version of the pl
 pub const PLUGIN_NAME: Flag = Flag::text("plugin-name", "Name of the plugin, if it differs from the type.");
 pub const FORCE_NO_CACHE: Flag = Flag::switch("force-no-cache", "Disable caching.");
 pub const LOCAL: Flag = Flag::switch("local", "Mount in this cluster only, without replication.");
-pub const SEAL_WRAP: Flag = Flag::switch("seal-wrap", "Also encrypt the mount's values with the seal.");
-pub const ENTROPY: Flag = Flag::switch("external-entropy-access", "Use random numbers of the seal.");
+pub const SEAL_WRAP: Flag =
+    Flag::switch("seal-wrap", "Stored without effect: the barrier encrypts all values, and the seal only the root key.");
+pub const ENTROPY: Flag = Flag::switch("external-entropy-access", "Stored without effect: random numbers come from the operating system.");
 pub const PATH: Flag = Flag::text("path", "Path of the mount. Default: the type.");
 pub const VERSION: Flag = Flag::number("version", "Version of the engine, such as 2 for kv.");
 pub const TOKEN_TYPE: Flag = Flag::text("token-type", "Type of issued tokens: default-service, default-batch, service or batch.");
@@ -86,6 +87,9 @@ pub fn enable_body(run: &Invocation, kind: &str) -> Value {
     body.insert("description".into(), run.text("description").unwrap_or_default().into());
     body.insert("config".into(), Value::Object(config_of(run)));
     body.insert("local".into(), run.is("local").into());
+    for flag in [SEAL_WRAP, ENTROPY].iter().filter(|flag| run.is(flag.name)) {
+        run.warn(&format!("WARNING! -{} has no effect in Coffer.", flag.name));
+    }
     body.insert("seal_wrap".into(), run.is("seal-wrap").into());
     body.insert("external_entropy_access".into(), run.is("external-entropy-access").into());
     if let Some(version) = run.text("plugin-version") {

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::jobs::call_with_job;
 use crate::call::ApiCall;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::{Invocation, members_of};
 use crate::output::json::ordered;
 use crate::output::table;
@@ -139,7 +139,7 @@ pub fn move_mount(run: &mut Invocation, kind: &str, source: &str, target: &str, 
     let id = text(&members, "migration_id");
     if id.is_empty() {
         run.print_message(&format!("Success! Finished moving {kind} {source} to {target}"));
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     run.print_message(&format!("Started moving {kind} {source} to {target}, with migration ID {id}"));
     let mut backoff = POLL_BACKOFF;
@@ -152,7 +152,7 @@ pub fn move_mount(run: &mut Invocation, kind: &str, source: &str, target: &str, 
         match status.as_str() {
             "success" => {
                 run.print_message(&format!("Success! Finished moving {kind} {source} to {target}, with migration ID {id}"));
-                return Ok(0);
+                return Ok(Ending::Complete);
             }
             // Exit code 2, where Vault's client says 0: a script must see that nothing moved.
             "failure" => {

@@ -6,7 +6,7 @@ use super::mount_flags::DELETION_PROTECTION;
 use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::{Invocation, members_of};
 use crate::output::table;
 
@@ -121,7 +121,7 @@ fn list(run: &mut Invocation) -> Outcome {
     } else {
         run.show_list("Keys", &info.keys().cloned().collect::<Vec<_>>());
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn lookup(run: &mut Invocation) -> Outcome {
@@ -129,7 +129,7 @@ fn lookup(run: &mut Invocation) -> Outcome {
     let found = run.client()?.find(&ApiCall::get(path(run))).map_err(|error| error.during("Error looking up namespace"))?;
     let found = found.ok_or_else(|| Failure::remote("Namespace not found"))?;
     run.show_members(&members_of(&found));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn patch(run: &mut Invocation) -> Outcome {
@@ -152,7 +152,7 @@ fn delete(run: &mut Invocation) -> Outcome {
     if members_of(&deleted).contains_key("status") {
         run.print_message(&format!("Success! Namespace deleted at: {}/", run.arg(0).trim().trim_matches('/')));
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn lock_path(run: &Invocation, action: &str) -> String {
@@ -172,5 +172,5 @@ fn unlock(run: &mut Invocation) -> Outcome {
     let call = ApiCall::put(lock_path(run, "unlock"), json!({ "unlock_key": key }));
     run.run_action(&call, "Error unlocking namespace")?;
     run.print_message("Success! Namespace unlocked");
-    Ok(0)
+    Ok(Ending::Complete)
 }

@@ -6,7 +6,7 @@ use crate::args::{Flag, Parsed};
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
 use crate::config::Connection;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::{Invocation, members_of};
 use crate::output::table;
 use crate::output::value::go_text;
@@ -120,7 +120,7 @@ fn list(run: &mut Invocation) -> Outcome {
     let plugins = plugins(&catalog, &kind);
     if run.is_structured() {
         run.print_structured(&Value::Object(structured(&catalog, &kind, &plugins)));
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     let mut columns = vec![("Name", "name"), ("Type", "type"), ("Version", "version"), ("Deprecation Status", "deprecation_status")];
     if !run.is("detailed") {
@@ -131,7 +131,7 @@ fn list(run: &mut Invocation) -> Outcome {
     let cell = |plugin: &Map<String, Value>, field: &str| plugin.get(field).map(go_text).unwrap_or_default();
     let rows = plugins.iter().map(|plugin| columns.iter().map(|(_, field)| cell(plugin, field)).collect()).collect();
     run.print(&table::with_heading(&headings, rows));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 /// The catalog's entries of type `kind`, or all if it is empty.
@@ -179,7 +179,7 @@ fn register(run: &mut Invocation) -> Outcome {
     let call = ApiCall::put(format!("sys/plugins/catalog/{kind}/{name}"), body);
     run.run_action(&call, &format!("Error registering plugin {name}"))?;
     run.print_message(&format!("Success! Registered plugin: {name}"));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn deregister(run: &mut Invocation) -> Outcome {
@@ -187,7 +187,7 @@ fn deregister(run: &mut Invocation) -> Outcome {
     let call = ApiCall::delete(format!("sys/plugins/catalog/{kind}/{name}")).with_some("version", run.text("version"));
     run.run_action(&call, &format!("Error deregistering plugin named {name}"))?;
     run.print_message(&format!("Success! Deregistered plugin (if it was registered): {name}"));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn reload(run: &mut Invocation) -> Outcome {
@@ -203,7 +203,7 @@ fn reload(run: &mut Invocation) -> Outcome {
         Some(id) => format!("Success! Reloading {reloaded}, reload_id: {id}"),
         None => format!("Success! Reloaded {reloaded}"),
     });
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 /// In the root namespace, a plugin is reloaded in all namespaces.
@@ -232,7 +232,7 @@ fn status(run: &mut Invocation) -> Outcome {
         Value::from(members_of(&run.run_call(&ApiCall::get("sys/plugins/status"), "Error reading the status")?.unwrap_or_default()));
     if run.is_structured() {
         run.print_structured(&status);
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     let fields = |object: &Value| object.as_object().cloned().unwrap_or_default().into_iter();
     let mounts = fields(&status["mounts"]).map(|(path, mount)| {
@@ -246,7 +246,7 @@ fn status(run: &mut Invocation) -> Outcome {
     run.print(&table::with_heading(&["Mount", "Plugin", "Version", "State", "Error"], mounts.collect()));
     run.print("");
     run.print(&table::with_heading(&["Plugin", "Node", "Binary"], binaries.collect()));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn list_runtimes(run: &mut Invocation) -> Outcome {
@@ -260,12 +260,12 @@ fn list_runtimes(run: &mut Invocation) -> Outcome {
     let runtimes = catalog.get("runtimes").and_then(Value::as_array).cloned().unwrap_or_default();
     if run.is_structured() {
         run.print_structured(&runtimes.into());
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     let fields = ["name", "type", "oci_runtime", "cgroup_parent", "cpu_nanos", "memory_bytes"];
     let rows = runtimes.iter().map(|runtime| fields.map(|field| runtime.get(field).map(go_text).unwrap_or_default()).to_vec()).collect();
     run.print(&table::with_heading(&["Name", "Type", "OCI Runtime", "Parent Cgroup", "CPU Nanos", "Memory Bytes"], rows));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn reload_status(run: &mut Invocation) -> Outcome {
@@ -274,7 +274,7 @@ fn reload_status(run: &mut Invocation) -> Outcome {
     let status = members_of(&run.run_call(&call, "Error retrieving plugin reload status")?.unwrap_or_default());
     if run.is_structured() {
         run.print_structured(&Value::Object(status));
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     let nodes = status.get("results").and_then(Value::as_object);
     let row = |(node, result): (&String, &Value)| {
@@ -282,7 +282,7 @@ fn reload_status(run: &mut Invocation) -> Outcome {
         vec![text("timestamp"), node.clone(), if text("error").is_empty() { "success".to_owned() } else { text("error") }]
     };
     run.print(&table::with_heading(&["Time", "Participant", "Success"], nodes.into_iter().flatten().map(row).collect()));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn info(run: &mut Invocation) -> Outcome {
@@ -296,7 +296,7 @@ fn info(run: &mut Invocation) -> Outcome {
         return run.show_field(plugin.get(field).cloned(), field);
     }
     run.show_members(&plugin);
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 #[cfg(test)]

@@ -5,13 +5,14 @@ use serde_json::{Value, json};
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
 use crate::condition_flags::{IF_ABSENT, IF_MATCH};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::input::{read_file, read_text};
 use crate::invocation::{Invocation, keys_of, members_of};
 use crate::named_file;
 use crate::output::screen;
 use crate::time_flags::AT;
-use coffer_types::{hcl, text};
+use coffer_types::hcl::{HclItem, HclValue};
+use coffer_types::{CAPABILITIES, hcl, text};
 
 pub const COMMANDS: &[Command] = &[
     Command {
@@ -74,7 +75,7 @@ fn list(run: &mut Invocation) -> Outcome {
     } else {
         names.iter().for_each(|name| run.print(&screen::cell(name)));
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn read(run: &mut Invocation) -> Outcome {
@@ -89,7 +90,7 @@ fn read(run: &mut Invocation) -> Outcome {
     } else {
         run.print(rules.trim());
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn write(run: &mut Invocation) -> Outcome {
@@ -110,7 +111,7 @@ fn write(run: &mut Invocation) -> Outcome {
     let call = run.conditional(ApiCall::put(format!("sys/policies/acl/{name}"), body))?;
     run.run_action(&call, "Error uploading policy")?;
     run.print_message(&format!("Success! Uploaded policy: {name}"));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn delete(run: &mut Invocation) -> Outcome {
@@ -118,7 +119,7 @@ fn delete(run: &mut Invocation) -> Outcome {
     let name = name_of(run);
     run.run_action(&ApiCall::delete(format!("sys/policies/acl/{name}")), &format!("Error deleting {name}"))?;
     run.print_message(&format!("Success! Deleted policy: {name}"));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn fmt(run: &mut Invocation) -> Outcome {
@@ -126,16 +127,34 @@ fn fmt(run: &mut Invocation) -> Outcome {
     let path = run.arg(0).trim().to_owned();
     let source = read_file(&path).map_err(|error| Failure::local(format!("Error reading source file: {error}")))?;
     let text = text::normalize_newlines(&source);
-    hcl::read(&text).map_err(|error| Failure::local(format!("failed to parse policy: {error}")))?;
+    let checked = hcl::read(&text).map_err(|error| error.to_string()).and_then(|items| check_capabilities(&items));
+    checked.map_err(|error| Failure::local(format!("failed to parse policy: {error}")))?;
     let formatted = tidy(&text);
     // The input is no place for the result: it may be the reading end of a pipe.
     if named_file::regular_file_at(path.as_ref()).is_ok_and(|file| file.is_none()) {
         run.print(formatted.trim_end());
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     std::fs::write(&path, formatted).map_err(|error| Failure::local(format!("Error writing result: {error}")))?;
     run.print_message(&format!("Success! Formatted policy: {path}"));
-    Ok(0)
+    Ok(Ending::Complete)
+}
+
+/// Rejects the capabilities that a server would reject.
+fn check_capabilities(items: &[HclItem]) -> Result<(), String> {
+    for HclItem { keys, node, line } in items.iter().filter(|item| !item.keys[0].ends_with("_parameters")) {
+        let values = if let HclValue::List(values) = node { values } else { std::slice::from_ref(node) };
+        for value in values {
+            match value {
+                HclValue::Object(inner) => check_capabilities(inner)?,
+                HclValue::Text(name) if keys[0] == "capabilities" && !CAPABILITIES.contains(&name.as_str()) => {
+                    return Err(format!("invalid capability {name:?} on line {line}: use {}", CAPABILITIES.join(", ")));
+                }
+                _ => {}
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Indents by depth and removes trailing blanks. Works on the text and not on the parsed policy, to keep comments.
@@ -205,6 +224,13 @@ mod tests {
     fn a_policy_that_vault_has_formatted_stays_as_it_is() {
         let text = "path \"a\" {\n  min_wrapping_ttl    = \"1s\"\n  required_parameters = [\"a\"]\n}\n";
         assert_eq!(tidy(text), text);
+    }
+
+    #[test]
+    fn capabilities_are_checked() {
+        let check = |text| check_capabilities(&hcl::read(text).unwrap());
+        assert!(check(r#"{"path": {"a": {"capabilities": ["DENY"]}}}"#).unwrap_err().contains(r#"invalid capability "DENY""#));
+        assert_eq!(check(r#"path "a" { capabilities = ["read"] allowed_parameters = { capabilities = ["x"] } }"#), Ok(()));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::client::Client;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::{Invocation, keys_of};
 use crate::named_file::InputFile;
 use crate::route::clean_path;
@@ -74,7 +74,7 @@ fn unload(run: &mut Invocation) -> Outcome {
     let id = run.path(0);
     run.run_action(&ApiCall::delete(format!("{LOADED}/{id}")), "Error unloading the snapshot")?;
     run.print_message(&format!("Success! Unloaded the snapshot {id}"));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 /// API path, and whether it is below `data/` of a versioned mount.
@@ -150,7 +150,7 @@ fn recover(run: &mut Invocation) -> Outcome {
         return Err(Failure::remote(format!("The snapshot has nothing below {}", target.value(""))));
     }
     run.print_message(&format!("Success! Secrets recovered: {recovered}"));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 /// Prints each target whose source has data in the snapshot.
@@ -167,7 +167,7 @@ fn preview(run: &Invocation, client: &Client, id: &str, paths: impl IntoIterator
         return Err(Failure::remote("The snapshot has nothing to recover there"));
     }
     run.show_list("Would be recovered", &targets);
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn recovery(path: &str, id: &str, source: Option<&str>) -> ApiCall {

@@ -7,7 +7,7 @@ use super::mount_flags as flags;
 use super::mounts::{entries, move_mount, print_detailed, print_entries, text};
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
-use crate::failure::Outcome;
+use crate::failure::{Ending, Outcome};
 use crate::invocation::Invocation;
 use crate::output::table;
 use crate::route::{clean_path, mount_path};
@@ -110,7 +110,7 @@ fn enable(run: &mut Invocation) -> Outcome {
     let body = flags::enable_body(run, &kind);
     run.run_action(&ApiCall::post(format!("sys/mounts/{}", clean_path(&path)), body), "Error enabling")?;
     run.print_message(&format!("Success! Enabled the {kind} secrets engine at: {path}"));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn disable(run: &mut Invocation) -> Outcome {
@@ -119,7 +119,7 @@ fn disable(run: &mut Invocation) -> Outcome {
     let call = ApiCall::delete(format!("sys/mounts/{}", clean_path(&path)));
     call_with_job(run, &call, &path, &format!("Error disabling secrets engine at {path}"))?;
     run.print_message(&format!("Success! Disabled the secrets engine (if it existed) at: {path}"));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn tune(run: &mut Invocation) -> Outcome {
@@ -128,7 +128,7 @@ fn tune(run: &mut Invocation) -> Outcome {
     let call = ApiCall::post(format!("sys/mounts/{}/tune", clean_path(&path)), Value::Object(flags::tune_body(run)));
     run.run_action(&call, &format!("Error tuning secrets engine {path}"))?;
     run.print_message(&format!("Success! Tuned the secrets engine at: {path}"));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn move_engine(run: &mut Invocation) -> Outcome {
@@ -154,5 +154,5 @@ fn list(run: &mut Invocation) -> Outcome {
             .collect();
         run.print(&table::with_heading(&["Path", "Type", "Accessor", "Description"], rows));
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }

@@ -1,7 +1,7 @@
 //! `completion` and `man`: integration with shells and manual pages.
 
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
 use crate::{complete, manual};
 
@@ -31,11 +31,11 @@ fn completion(run: &mut Invocation) -> Outcome {
     let script = complete::script(run.arg(0), &run.program)
         .ok_or_else(|| Failure::local(format!("no completion for the shell {:?}: use {}", run.arg(0), run.command.arguments)))?;
     run.print(script.trim_end());
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn man(run: &mut Invocation) -> Outcome {
     run.expect_args(0, 0)?;
     run.print(manual::page(&run.program).trim_end());
-    Ok(0)
+    Ok(Ending::Complete)
 }

@@ -6,7 +6,7 @@ use crate::call::ApiCall;
 use crate::call_error::CallError;
 use crate::client::Client;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
 use crate::output::table;
 use crate::output::value::go_text;
@@ -27,7 +27,7 @@ fn status(run: &mut Invocation) -> Outcome {
     let seal =
         client.envelope(&ApiCall::get("sys/seal-status")).map_err(|error| failed(error, "Error checking seal status"))?.unwrap_or_default();
     show_seal(run, &client, &seal).map_err(|failure| if failure.is_output { failure } else { Failure { code: 1, ..failure } })?;
-    Ok(if is_sealed(&seal) { 2 } else { 0 })
+    Ok(Ending::Verdict(if is_sealed(&seal) { 2 } else { 0 }))
 }
 
 fn failed(error: CallError, operation: &str) -> Failure {

@@ -6,7 +6,7 @@ use super::lease::prefix_fields;
 use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
 use crate::output::value::go_text;
 
@@ -192,7 +192,7 @@ fn revoke(run: &mut Invocation) -> Outcome {
     };
     run.run_action(&call, "Error revoking token")?;
     run.print_message("Success! Revoked token (if it existed)");
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn capabilities(run: &mut Invocation) -> Outcome {
@@ -215,5 +215,5 @@ fn capabilities(run: &mut Invocation) -> Outcome {
     } else {
         run.print(&names.join(", "));
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::input;
 use crate::invocation::{Invocation, members_of};
 use coffer_types::{Secret, pem};
@@ -62,7 +62,7 @@ fn import(run: &mut Invocation, endpoint: &str) -> Outcome {
     run.print_message("Submitting wrapped key.");
     run.run_action(&ApiCall::put(format!("{mount}/keys/{name}/{endpoint}"), Value::Object(data)), "failed to import the key")?;
     run.print_message("Success!");
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 /// The key in `argument`, or in the file after an `@`: base64, or a private key in PEM.

@@ -1,6 +1,7 @@
 //! Capabilities of a policy rule.
 
 use coffer_sdk::Operation;
+use coffer_types::CAPABILITIES;
 
 /// Capability in a policy rule.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -18,24 +19,16 @@ pub(super) enum Capability {
     Deny = 512,
 }
 
-/// All capabilities, sorted by name.
-const NAMES: &[(&str, Capability)] = &[
-    ("create", Capability::Create),
-    ("delete", Capability::Delete),
-    ("deny", Capability::Deny),
-    ("list", Capability::List),
-    ("patch", Capability::Patch),
-    ("read", Capability::Read),
-    ("recover", Capability::Recover),
-    ("subscribe", Capability::Subscribe),
-    ("sudo", Capability::Sudo),
-    ("update", Capability::Update),
-];
+/// Returns all capabilities, sorted by name.
+fn named() -> impl Iterator<Item = (&'static str, Capability)> {
+    use Capability::{Create, Delete, Deny, List, Patch, Read, Recover, Subscribe, Sudo, Update};
+    CAPABILITIES.into_iter().zip([Create, Delete, Deny, List, Patch, Read, Recover, Subscribe, Sudo, Update])
+}
 
 impl Capability {
     /// Parses a capability's name.
     pub(super) fn parse(name: &str) -> Option<Self> {
-        NAMES.iter().find(|(known, _)| *known == name).map(|(_, capability)| *capability)
+        named().find(|(known, _)| *known == name).map(|(_, capability)| capability)
     }
 
     /// Returns the capability that `operation` requires. `None` for help, which is always allowed.
@@ -89,6 +82,6 @@ impl Capabilities {
         if self.is_denied() {
             return vec!["deny"];
         }
-        NAMES.iter().filter(|(_, capability)| self.has(*capability)).map(|(name, _)| *name).collect()
+        named().filter(|(_, capability)| self.has(*capability)).map(|(name, _)| name).collect()
     }
 }

@@ -166,7 +166,7 @@ mod tests {
             (r#"factor "f" { IDENTITY IDENTITY }"#, "only one identity"),
         ] {
             let policy = policy(control_group);
-            assert!(policy.check_control_groups().unwrap_err().0.contains(expected), "{control_group}");
+            assert!(policy.check_restrictions().unwrap_err().0.contains(expected), "{control_group}");
             assert_eq!(Acl::compile([("p", &policy)], None).capabilities("a"), ["deny"]);
         }
     }

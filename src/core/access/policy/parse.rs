@@ -36,6 +36,8 @@ pub struct Policy {
 /// Bounds a search that is quadratic in the number of rules.
 const OVERRIDE_CHECKS_MAX: usize = 100;
 
+const UNKNOWN_PLACEHOLDER: &str = "it has an unknown placeholder. A valid one is {{identity.entity.name}}";
+
 const PATH_KEYS: &[&str] = &[
     "capabilities",
     "policy",
@@ -75,10 +77,7 @@ impl Policy {
         let mut warnings = Vec::new();
         for rule in &self.rules {
             if !is_template(&rule.pattern) {
-                warnings.push(format!(
-                    "path {:?} never applies: it has an unknown placeholder. A valid one is {{{{identity.entity.name}}}}",
-                    rule.pattern
-                ));
+                warnings.push(format!("path {:?} never applies: {UNKNOWN_PLACEHOLDER}", rule.pattern));
             }
             if rule.capabilities.has(Capability::Recover) && !rule.capabilities.has(Capability::Update) {
                 warnings.push(format!("path {:?}: recover alone allows no recovery from a snapshot. Add read and update", rule.pattern));
@@ -98,8 +97,12 @@ impl Policy {
         })
     }
 
-    pub(crate) fn check_control_groups(&self) -> Result<(), PolicyError> {
+    /// Rejects restrictions that would not hold. A stored policy with one must still load, so this is no part of parsing.
+    pub(crate) fn check_restrictions(&self) -> Result<(), PolicyError> {
         self.rules.iter().try_for_each(|rule| {
+            if !is_template(&rule.pattern) && (rule.capabilities.is_denied() || !rule.constraints.factors.is_empty()) {
+                return invalid(format!("path {:?} would restrict nothing: {UNKNOWN_PLACEHOLDER}", rule.pattern));
+            }
             rule.control_group_error.as_ref().map_or(Ok(()), |error| invalid(format!("{error} (path {:?})", rule.pattern)))
         })
     }

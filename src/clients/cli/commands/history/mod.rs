@@ -9,7 +9,7 @@ use crate::call::ApiCall;
 use crate::call_error::CallError;
 use crate::client::Client;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::fields::{items, number, text, texts};
 use crate::invocation::{Invocation, members_of};
 use crate::output::table;
@@ -95,7 +95,7 @@ fn list(run: &mut Invocation) -> Outcome {
     } else {
         run.print(table::with_heading(&["Time", "Caller", "Accessor", "Operation", "Path"], changes.iter().map(row).collect()).trim_end());
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 /// Returns the path of a change or an object, by name if it has one.
@@ -136,5 +136,5 @@ fn purge(run: &mut Invocation) -> Outcome {
         return Err(Failure::remote(format!("Nothing was purged: the history has no change at {}. {advice}.", run.path(0))));
     }
     run.print(&format!("Success! Purged {values} former values. Backups still have the values of their time."));
-    Ok(0)
+    Ok(Ending::Complete)
 }

@@ -7,7 +7,7 @@ use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::client::Client;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::{Invocation, members_of};
 use crate::output::digits;
 use crate::output::value::go_text;
@@ -77,7 +77,7 @@ fn diff(run: &mut Invocation) -> Outcome {
     for (name, value) in &changed {
         run.print(&format!("~ {name} = {} -> {}", formatted(&value["from"]), formatted(&value["to"])));
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 /// Formats text without quotes, and other values as JSON.
@@ -116,7 +116,7 @@ fn restore(run: &mut Invocation) -> Outcome {
         }
     }
     run.warn("Secrets that were deleted with their metadata are not covered: use undo, or recover them from a snapshot.");
-    if left > 0 { Err(Failure::remote(format!("The restore is incomplete: {left} secret(s) are unchanged."))) } else { Ok(0) }
+    Ok(if left > 0 { Ending::Partial(format!("The restore is incomplete: {left} secret(s) are unchanged.")) } else { Ending::Complete })
 }
 
 fn show_restored(run: &Invocation, members: &Map<String, Value>, is_dry: bool) {

@@ -8,7 +8,7 @@ use crate::call::ApiCall;
 use crate::client::Client;
 use crate::command::{Command, OutputKind};
 use crate::commands::data::show_written;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::{Invocation, members_of};
 use crate::output::table;
 use crate::time_flags::AT;
@@ -95,7 +95,7 @@ fn get(run: &mut Invocation) -> Outcome {
         let version = version.as_object().cloned().unwrap_or_default();
         run.print(&format!("\n{}", table::framed_members(&format!("Version {number}"), &version)));
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn settings_of(run: &Invocation) -> Result<Map<String, Value>, Failure> {
@@ -141,5 +141,5 @@ fn delete(run: &mut Invocation) -> Outcome {
     let (client, path) = find(run)?;
     let response = client.envelope(&ApiCall::delete(&path)).map_err(|error| error.during(&format!("Error deleting {path}")))?;
     run.print_message(&format!("Success! Data deleted (if it existed) at: {path}"));
-    response.map_or(Ok(0), |envelope| run.show_secret(&envelope))
+    response.map_or(Ok(Ending::Complete), |envelope| run.show_secret(&envelope))
 }

@@ -15,7 +15,7 @@ use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::client::Client;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::{Invocation, keys_of, members_of};
 use crate::output::table;
 use crate::route::mount_path;
@@ -115,7 +115,7 @@ fn get(run: &mut Invocation) -> Outcome {
     if let Some(value) = value {
         run.print(&table::framed_members("Data", value));
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn show_v1(run: &Invocation, envelope: &Map<String, Value>) -> Outcome {
@@ -126,7 +126,7 @@ fn show_v1(run: &Invocation, envelope: &Map<String, Value>) -> Outcome {
     if let Some(value) = envelope.get("data").and_then(Value::as_object) {
         run.print(&table::framed_members("Data", value));
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 /// Returns one key of a secret. The name `data` selects all data, unless the secret has a key with this name.
@@ -178,7 +178,7 @@ fn show_version(run: &Invocation, response: Option<Map<String, Value>>, path: &s
             run.warn_of(&envelope);
             run.print(&format!("{}\n", table::framed_path("Secret Path", path)));
             run.print(&table::framed_members("Metadata", &members_of(&envelope)));
-            Ok(0)
+            Ok(Ending::Complete)
         }
         other => show_written(run, other, path),
     }
@@ -221,7 +221,7 @@ fn list_all(run: &Invocation, client: &Client, path: &str) -> Outcome {
         return show_listing(run, None, path);
     }
     run.show_list("Keys", &names);
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn enable_versioning(run: &mut Invocation) -> Outcome {
@@ -230,5 +230,5 @@ fn enable_versioning(run: &mut Invocation) -> Outcome {
     let call = ApiCall::post(format!("sys/mounts/{mount}tune"), json!({ "options": { "version": "2" } }));
     run.run_action(&call, &format!("Error tuning secrets engine {mount}"))?;
     run.print_message(&format!("Success! Tuned the secrets engine at: {mount}"));
-    Ok(0)
+    Ok(Ending::Complete)
 }

@@ -8,7 +8,7 @@ use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
 use crate::commands::data::show_written;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::{Invocation, members_of};
 
 const VERSIONS: Flag = Flag::list("versions", "Versions, such as 1,2. Repeatable.");
@@ -77,7 +77,7 @@ fn delete(run: &mut Invocation) -> Outcome {
         Some(envelope) if run.is_structured() => run.show_secret(&envelope),
         response => {
             run.print_message(&format!("Success! Data deleted (if it existed) at: {path}"));
-            response.map_or(Ok(0), |envelope| run.show_secret(&envelope))
+            response.map_or(Ok(Ending::Complete), |envelope| run.show_secret(&envelope))
         }
     }
 }

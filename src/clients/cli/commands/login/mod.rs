@@ -21,7 +21,7 @@ use crate::call::ApiCall;
 use crate::client::Client;
 use crate::command::{Command, OutputKind};
 use crate::config::environment;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::{Invocation, LINE_LENGTH_MAX, wrapped};
 use crate::{prompt, route, token_file};
 use coffer_types::Secret;
@@ -148,7 +148,7 @@ fn finish(run: &mut Invocation, client: Client, mut envelope: Map<String, Value>
                 return run.show_secret(&envelope);
             }
             run.print(&requirement.next_step(&run.program));
-            return Ok(0);
+            return Ok(Ending::Complete);
         }
         envelope = requirement.complete(run, &client)?;
     }
@@ -168,7 +168,7 @@ fn finish(run: &mut Invocation, client: Client, mut envelope: Map<String, Value>
         run.warn("The token was not stored in token helper. Pass it with each call, or set VAULT_TOKEN to it.\n");
     }
     if run.is("no-print") {
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     if !run.is_structured() && run.text("field").is_none() {
         let storage_note = if stores_token {

@@ -6,7 +6,7 @@ use super::{DR_TOKEN, client_with_dr_token, dr_token};
 use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::{Invocation, members_of};
 use crate::output::json::sorted;
 use crate::output::{table, value::go_text};
@@ -74,7 +74,7 @@ fn state(run: &mut Invocation) -> Outcome {
     } else if !state.is_empty() {
         run.print(&pretty(&state));
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 /// Renames the fields of the state and of its servers: Vault's program prints `FailureTolerance`, not `failure_tolerance`.
@@ -145,14 +145,14 @@ fn get_config(run: &mut Invocation) -> Outcome {
     let config = fetch(run, "sys/storage/raft/autopilot/configuration", "Error fetching autopilot configuration")?;
     if run.is_structured() {
         run.print_structured(&sorted(&Value::Object(config)));
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     if config.is_empty() {
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     let rows = FIELDS.iter().filter_map(|(name, label)| config.get(*name).map(|value| ((*label).to_owned(), go_text(value)))).collect();
     run.print(&table::key_value(rows));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn set_config(run: &mut Invocation) -> Outcome {
@@ -180,7 +180,7 @@ fn set_config(run: &mut Invocation) -> Outcome {
         &ApiCall::post("sys/storage/raft/autopilot/configuration", Value::Object(body)),
         "Error changing autopilot configuration",
     )?;
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ use crate::args::Flag;
 use crate::client::Client;
 use crate::command::{Command, OutputKind};
 use crate::config::{Connection, environment};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
 use crate::progress::with_line;
 use crate::{confirm, prompt};
@@ -57,7 +57,7 @@ pub const COMMANDS: &[Command] = &[Command {
         Flag::switch(
             "revoke",
             "Revoke the tokens and secret IDs that only the target has. Use it to return to the server that you moved in from, before \
-             clients log in there. If there are any, a terminal asks for it.",
+             clients log in there. If there are any, a terminal asks for it, and a script must set it.",
         ),
         Flag::switch(
             "undelete",
@@ -92,28 +92,38 @@ fn copy(run: &mut Invocation) -> Outcome {
     let mut report = run_pass(mode, &options, &source, &target)?;
     if mode == Mode::Plan && !run.is("dry-run") {
         // A broad `-accept` covers these credentials too.
-        if report.exit_code() == 0 && report.leaves_credentials && confirm::switch(run, "revoke", WITHOUT_REVOKE)? {
-            options.may_revoke = true;
-            check_revocation(&source, &target)?;
-            report = run_pass(mode, &options, &source, &target)?;
+        if report.exit_code() == 0 && report.leaves_credentials {
+            match confirm::switch(run, "revoke", WITHOUT_REVOKE)? {
+                None => return Err(Failure::remote(format!("{WITHOUT_REVOKE}\n\nNothing was changed: pass -revoke or -revoke=false."))),
+                Some(false) => {}
+                Some(true) => {
+                    options.may_revoke = true;
+                    check_revocation(&source, &target)?;
+                    report = run_pass(mode, &options, &source, &target)?;
+                }
+            }
         }
-        if report.exit_code() == 0 {
-            interrupt::handle_signals().map_err(|error| Failure::local(format!("handle signals: {error}")))?;
-            let interrupted =
-                |failure: Failure| Failure::local(format!("{}\n\nThe copy is incomplete: run the command again.", failure.text));
-            report = run_pass(Mode::Write, &options, &source, &target).map_err(interrupted)?;
-        } else {
+        if report.exit_code() != 0 {
             report.print(run);
-            run.warn(if report.exit_code() == UNDECIDED {
-                "\nNothing was changed: accept each loss with -accept=PATH, or all of them with -accept=all. -skip=PATH leaves out an object."
-            } else {
-                "\nNothing was changed: correct the errors, or leave out their paths with -skip=PATH."
+            return Err(match report.exit_code() {
+                UNDECIDED => Failure::remote(
+                    "\nNothing was changed: accept each loss with -accept=PATH, or all of them with -accept=all. -skip=PATH leaves out an object.",
+                ),
+                _ => Failure::local("\nNothing was changed: correct the errors, or leave out their paths with -skip=PATH."),
             });
-            return Ok(report.exit_code());
         }
+        interrupt::handle_signals().map_err(|error| Failure::local(format!("handle signals: {error}")))?;
+        let interrupted = |failure: Failure| Failure::local(format!("{}\n\nThe copy is incomplete: run the command again.", failure.text));
+        report = run_pass(Mode::Write, &options, &source, &target).map_err(interrupted)?;
+        report.print(run);
+        return match report.exit_code() {
+            0 => Ok(Ending::Complete),
+            UNDECIDED => Ok(Ending::Partial("\nThe copy is incomplete: the report names the losses that are not accepted.".into())),
+            _ => Err(Failure::local("\nThe copy is incomplete: correct the errors, and run the command again.")),
+        };
     }
     report.print(run);
-    Ok(report.exit_code())
+    Ok(Ending::Verdict(report.exit_code()))
 }
 
 /// Returns the cluster and the target. The target gets none of the cluster's credentials, headers and TLS settings.

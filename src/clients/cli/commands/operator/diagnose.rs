@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::args::Flag;
 use crate::command::{Command, OutputKind};
 use crate::diagnose::{CheckReport, CheckStatus, DiagnoseRequest};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
 
 pub const COMMANDS: &[Command] = &[Command {
@@ -49,11 +49,11 @@ fn diagnose(run: &mut Invocation) -> Outcome {
             run.print(&format!("[ {} ] {}{message}", label(report.status), report.name));
         }
     }
-    Ok(match reports.iter().map(|report| report.status).max() {
+    Ok(Ending::Verdict(match reports.iter().map(|report| report.status).max() {
         Some(CheckStatus::Failure) => 1,
         Some(CheckStatus::Warning) => 2,
         _ => 0,
-    })
+    }))
 }
 
 fn label(status: CheckStatus) -> &'static str {

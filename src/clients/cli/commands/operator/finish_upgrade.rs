@@ -4,7 +4,7 @@ use serde_json::json;
 
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
 use crate::{confirm, prompt};
 
@@ -30,5 +30,5 @@ fn finish_upgrade(run: &mut Invocation) -> Outcome {
     let response = client.envelope(&ApiCall::post("sys/upgrade/finish", json!({})).unwrapped());
     run.print_warnings(&response.map_err(|error| error.during("Error finishing the upgrade"))?.unwrap_or_default());
     run.print_message("Success! The upgrade is finished.");
-    Ok(0)
+    Ok(Ending::Complete)
 }

@@ -8,7 +8,7 @@ use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::client::Client;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
 use crate::output::{table, value::go_text};
 use crate::{fields, prompt};
@@ -59,7 +59,7 @@ fn generate_root(run: &mut Invocation) -> Outcome {
     if run.is("generate-otp") {
         let length = otp_length(&run.client()?, &attempt)?;
         run.print(&new_otp(length)?);
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     if run.is("init") {
         return init(run, &attempt);
@@ -67,12 +67,12 @@ fn generate_root(run: &mut Invocation) -> Outcome {
     if run.is("cancel") {
         run.run_action(&ApiCall::delete(attempt).with_some("nonce", run.text("nonce")), "Error canceling root token generation")?;
         run.print_message("Success! Root token generation canceled (if it was started)");
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     if run.is("status") {
         let status = run.run_call(&ApiCall::get(attempt), "Error getting root generation status")?.unwrap_or_default();
         print_status(run, &status);
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     provide(run, family)
 }
@@ -118,7 +118,7 @@ fn init(run: &mut Invocation, attempt: &str) -> Outcome {
         run.warn("A One-Time-Password has been generated for you and is shown in the OTP field.\nIt is required to decode the token at the end, and cannot be shown again.\n");
     }
     print_status(run, &status);
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn provide(run: &mut Invocation, family: &str) -> Outcome {
@@ -150,7 +150,7 @@ fn provide(run: &mut Invocation, family: &str) -> Outcome {
     let call = ApiCall::put(format!("{family}/update"), json!({ "key": key, "nonce": nonce }));
     let status = client.envelope(&call).map_err(|error| error.during("Error posting unseal key"))?.unwrap_or_default();
     print_status(run, &status);
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn print_status(run: &Invocation, status: &Map<String, Value>) {
@@ -202,7 +202,7 @@ fn decode(run: &Invocation, encoded: &str) -> Outcome {
     } else {
         run.print(&token);
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn open(encoded: &str, otp: &str) -> Result<String, String> {

@@ -6,7 +6,7 @@ use super::pgp_key::{pgp_key, pgp_keys};
 use crate::args::{Flag, Parsed};
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
 use crate::output::value::go_text;
 
@@ -69,7 +69,7 @@ fn init(run: &mut Invocation) -> Outcome {
         run.print(&human_form(&created, &body, is_auto, &run.program));
     }
     run.stdout.check().map_err(|failure| failure.with_advice(KEYS_LOST))?;
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 /// Rejects flags for the other kind of keys: the server would return more shares than requested, or unencrypted ones.
@@ -108,7 +108,7 @@ fn status(run: &mut Invocation) -> Outcome {
     } else {
         run.print(if is_initialized { "Vault is initialized" } else { "Vault is not initialized" });
     }
-    Ok(if is_initialized { 0 } else { 2 })
+    Ok(Ending::Verdict(if is_initialized { 0 } else { 2 }))
 }
 
 fn list(created: &Map<String, Value>, name: &str) -> Vec<String> {

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::args::Flag;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
 use crate::named_file::InputFile;
 use coffer_snapshot::{SnapshotError, SnapshotMetadata, read};
@@ -91,7 +91,7 @@ fn inspect(run: &mut Invocation) -> Outcome {
     } else {
         run.print(&text(&meta, size, counts.as_ref()));
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn structured(meta: &SnapshotMetadata, size: u64, counts: Option<&Counts>) -> Value {

@@ -12,6 +12,7 @@ pub(super) mod report;
 mod source_keys;
 pub(super) mod verify;
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Seek};
 use std::path::{Path, PathBuf};
@@ -19,7 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::args::Flag;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
 use crate::named_file::{self, InputFile};
 use crate::progress::{Operation, with_progress};
@@ -121,15 +122,18 @@ fn migrate(run: &mut Invocation) -> Outcome {
         with_progress(&translation, || backup.translated() - before, || (run.local.translate_backup)(backup, &mut snapshot))
     })?;
     report::print(run, &survey, &translated);
-    let is_undecided = !translated.undecided(run.parsed.list("accept")).is_empty();
-    if is_undecided && !run.is("dry-run") {
-        run.warn("\nNothing was changed: accept each loss with -accept=PATH, or all of them with -accept=all.");
+    let undecided = translated.undecided(run.parsed.list("accept"));
+    if !undecided.is_empty() {
+        let restrictions = BTreeSet::from_iter(undecided.iter().map(|note| &note.subject).filter(|path| translated.is_restriction(path)));
+        let named = String::from_iter(restrictions.iter().map(|path| format!("\nThis restriction must be named: -accept={path}")));
+        return Ok(Ending::Partial(format!(
+            "\nNothing was changed: accept each loss with -accept=PATH, or all of them with -accept=all.{named}"
+        )));
     }
     match (run.text("output"), target) {
-        _ if is_undecided => Ok(UNDECIDED),
         (_, Some(cluster)) => cluster.restore(run, &snapshot, &backup.unseal_shares().map_err(failed)?),
-        (Some(output), _) if !run.is("dry-run") => write_output(output, &mut snapshot).map(|()| 0),
-        _ => Ok(0),
+        (Some(output), _) if !run.is("dry-run") => write_output(output, &mut snapshot).map(|()| Ending::Complete),
+        _ => Ok(Ending::Complete),
     }
 }
 

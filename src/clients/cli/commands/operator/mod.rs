@@ -28,7 +28,7 @@ use crate::call::ApiCall;
 use crate::client::Client;
 use crate::command::{Command, OutputKind};
 use crate::config::environment;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::{Invocation, members_of};
 use crate::output::json::ordered;
 use crate::output::{table, value::go_text};
@@ -127,14 +127,14 @@ fn unseal(run: &mut Invocation) -> Outcome {
     if show_seal(run, &client, &status).is_err() {
         run.show_members(&status);
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn seal(run: &mut Invocation) -> Outcome {
     run.expect_args(0, 0)?;
     run.run_action(&ApiCall::put("sys/seal", json!({})), "Error sealing")?;
     run.print_message("Success! Vault is sealed.");
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn step_down(run: &mut Invocation) -> Outcome {
@@ -142,7 +142,7 @@ fn step_down(run: &mut Invocation) -> Outcome {
     let client = run.client()?;
     client.send(&ApiCall::put("sys/step-down", json!({}))).map_err(|error| error.during("Error stepping down"))?;
     run.print_message(&format!("Success! Stepped down: {}", client.address()));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn print_key_status(run: &Invocation, status: &Map<String, Value>) {
@@ -166,7 +166,7 @@ fn key_status(run: &mut Invocation) -> Outcome {
     run.expect_args(0, 0)?;
     let response = run.run_call(&ApiCall::get("sys/key-status"), "Error reading key status")?.unwrap_or_default();
     print_key_status(run, &members_of(&response));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn rotate(run: &mut Invocation) -> Outcome {
@@ -175,7 +175,7 @@ fn rotate(run: &mut Invocation) -> Outcome {
     let response = run.run_call(&ApiCall::get("sys/key-status"), "Error reading key status")?.unwrap_or_default();
     run.print_message("Success! Rotated key\n");
     print_key_status(run, &members_of(&response));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn members(run: &mut Invocation) -> Outcome {
@@ -185,7 +185,7 @@ fn members(run: &mut Invocation) -> Outcome {
     let nodes = inner.get("nodes").or_else(|| response.get("nodes")).and_then(Value::as_array).cloned().unwrap_or_default();
     if run.is_structured() {
         run.print_structured(&json!({ "Nodes": nodes }));
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     let rows = nodes
         .iter()
@@ -199,7 +199,7 @@ fn members(run: &mut Invocation) -> Outcome {
     let heading =
         ["Host Name", "API Address", "Cluster Address", "Active Node", "Version", "Upgrade Version", "Redundancy Zone", "Last Echo"];
     run.print(&table::with_heading(&heading, rows));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 /// Flag of the commands that a DR secondary accepts.

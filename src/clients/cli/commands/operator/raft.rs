@@ -6,7 +6,7 @@ use super::{DR_TOKEN, dr_token};
 use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::input::read_file;
 use crate::invocation::{Invocation, members_of};
 use crate::output::{json as json_output, table, value::go_text};
@@ -108,7 +108,7 @@ fn join(run: &mut Invocation) -> Outcome {
     } else {
         run.print(&table::key_value(vec![("Joined".to_owned(), is_joined.to_string())]));
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn list_peers(run: &mut Invocation) -> Outcome {
@@ -122,7 +122,7 @@ fn list_peers(run: &mut Invocation) -> Outcome {
     let envelope = response.ok_or_else(|| Failure::remote("No raft cluster configuration found"))?;
     if run.is_structured() {
         run.print_structured(&json_output::envelope(&envelope));
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     let servers =
         members_of(&envelope).get("config").and_then(|config| config.get("servers")).and_then(Value::as_array).cloned().unwrap_or_default();
@@ -135,7 +135,7 @@ fn list_peers(run: &mut Invocation) -> Outcome {
         })
         .collect();
     run.print(&table::with_heading(&["Node", "Address", "State", "Voter"], rows));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn remove_peer(run: &mut Invocation) -> Outcome {
@@ -143,7 +143,7 @@ fn remove_peer(run: &mut Invocation) -> Outcome {
     let body = json!({ "server_id": run.arg(0).trim(), "dr_operation_token": dr_token(run).unwrap_or_default() });
     run.run_action(&ApiCall::put("sys/storage/raft/remove-peer", body), "Error removing the peer from raft cluster")?;
     run.print_message("Peer removed successfully!");
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn promote(run: &mut Invocation) -> Outcome {
@@ -151,7 +151,7 @@ fn promote(run: &mut Invocation) -> Outcome {
     let body = json!({ "server_id": run.arg(0).trim() });
     run.run_action(&ApiCall::put("sys/storage/raft/promote", body), "Error promoting the peer")?;
     run.print_message("Peer promoted successfully!");
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn demote(run: &mut Invocation) -> Outcome {
@@ -159,5 +159,5 @@ fn demote(run: &mut Invocation) -> Outcome {
     let body = json!({ "server_id": run.arg(0).trim() });
     run.run_action(&ApiCall::put("sys/storage/raft/demote", body), "Error demoting the peer")?;
     run.print_message("Peer demoted successfully!");
-    Ok(0)
+    Ok(Ending::Complete)
 }

@@ -5,7 +5,7 @@
 use crate::args::Flag;
 use crate::command::{Command, OutputKind};
 use crate::confirm;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
 use crate::prompt;
 use crate::recover::Recovery;
@@ -49,5 +49,5 @@ fn recover(run: &mut Invocation) -> Outcome {
         None if is_dry_run => {}
         None => return Err(Failure::local(unchanged)),
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }

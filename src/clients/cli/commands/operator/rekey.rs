@@ -8,7 +8,7 @@ use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::client::Client;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::fields::{self, items, number, texts};
 use crate::invocation::{Invocation, members_of};
 use crate::output::{stdout::Stdout, table, value::go_text};
@@ -63,7 +63,7 @@ fn rekey(run: &mut Invocation) -> Outcome {
     if run.is("backup-delete") {
         run.run_action(&ApiCall::delete(backup), "Error deleting rekey stored keys")?;
         run.print_message("Success! Delete stored keys (if they existed)");
-        Ok(0)
+        Ok(Ending::Complete)
     } else if run.is("backup-retrieve") {
         let response = run.run_call(&ApiCall::get(backup), "Error retrieving rekey stored keys")?.unwrap_or_default();
         let stored = members_of(&response);
@@ -76,11 +76,11 @@ fn rekey(run: &mut Invocation) -> Outcome {
         let call = ApiCall::delete(format!("{family}/{part}"));
         run.run_action(&call.with_some("nonce", run.text("nonce")), "Error canceling rekey")?;
         run.print_message("Success! Canceled rekeying (if it was started)");
-        Ok(0)
+        Ok(Ending::Complete)
     } else if run.is("status") {
         let status = run.run_call(&ApiCall::get(format!("{family}/{part}")), "Error reading rekey status")?.unwrap_or_default();
         print_status(run, &status);
-        Ok(0)
+        Ok(Ending::Complete)
     } else {
         provide(run, family, part)
     }
@@ -91,7 +91,7 @@ const UNVERIFIED: &str = "The new keys are shown once: if they get lost, so is t
 
 fn init(run: &mut Invocation, family: &str) -> Outcome {
     let keys = super::pgp_key::pgp_keys(run, "pgp-keys")?;
-    let verifies = if run.is_structured() { run.is("verify") } else { confirm::switch(run, "verify", UNVERIFIED)? };
+    let verifies = if run.is_structured() { run.is("verify") } else { confirm::switch(run, "verify", UNVERIFIED)?.unwrap_or(false) };
     // The command that receives encrypted keys can't verify them.
     let has_backup = if run.parsed.has("backup") { run.is("backup") } else { !keys.is_empty() && !verifies };
     let mut body = json!({
@@ -119,7 +119,7 @@ fn init(run: &mut Invocation, family: &str) -> Outcome {
         run.warn("WARNING! Without -pgp-keys, the user who provides the last current share receives all new shares in plain text.\n");
     }
     print_status(run, &status);
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn provide(run: &mut Invocation, family: &str, part: &str) -> Outcome {
@@ -156,7 +156,7 @@ fn provide(run: &mut Invocation, family: &str, part: &str) -> Outcome {
     if !response.get("complete").and_then(Value::as_bool).unwrap_or(false) {
         let status = client.envelope(&ApiCall::get(format!("{family}/{part}"))).ok().flatten().unwrap_or(response);
         print_status(run, &status);
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     run.warn_of(&response);
     if part == "verify" {
@@ -165,7 +165,7 @@ fn provide(run: &mut Invocation, family: &str, part: &str) -> Outcome {
         } else {
             run.print("Success! Rekey verification complete. The new keys are active.");
         }
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     // Servers that ignore the request have put the keys in force.
     let verification_nonce = if verifies_itself { take_verification(&mut response) } else { None };
@@ -187,7 +187,7 @@ fn provide(run: &mut Invocation, family: &str, part: &str) -> Outcome {
         stdout.write(&format!("\n{}\n", conclusion(&response, &status)));
         stdout.check().map_err(|failure| failure.with_advice("The new keys were written: keep them."))?;
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 /// Reports whether this command can verify the new keys in the place of their holders.

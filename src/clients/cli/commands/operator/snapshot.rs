@@ -13,7 +13,7 @@ use super::{DR_TOKEN, client_with_dr_token};
 use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::fields::text;
 use crate::invocation::{Invocation, members_of};
 use crate::named_file::{self, InputFile};
@@ -120,7 +120,7 @@ fn save(run: &mut Invocation) -> Outcome {
     if io::stderr().is_terminal() {
         run.warn(&saved_message(&saved, bytes));
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 const SAVE_ERROR: &str = "Error taking the snapshot";
@@ -189,7 +189,7 @@ fn verify(run: &mut Invocation) -> Outcome {
         let (cluster, created) = (text(&verified, "cluster_name"), text(&verified, "created_at"));
         run.print(&format!("Success! Verified all {rows} rows of the cluster {cluster:?} as it was at {created}."));
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn restore(run: &mut Invocation) -> Outcome {
@@ -214,7 +214,7 @@ fn restore(run: &mut Invocation) -> Outcome {
     let source = || upload_of(&file);
     let response = client.upload(call, &source).map_err(|error| error.during("Error installing the snapshot"))?;
     run.warn_of(&response.json().unwrap_or_default());
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 #[cfg(test)]

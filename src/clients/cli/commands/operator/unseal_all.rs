@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
 use crate::output::table;
 use crate::prompt;
@@ -45,7 +45,7 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
         run.print(&table::with_heading(&["Node", "Unsealed"], rows));
     }
     let failures: Vec<String> = results().filter_map(|(url, error)| Some(format!("{url}: {}", error.as_ref()?))).collect();
-    if failures.is_empty() { Ok(0) } else { Err(Failure::remote(failures.join("\n"))) }
+    if failures.is_empty() { Ok(Ending::Complete) } else { Err(Failure::remote(failures.join("\n"))) }
 }
 
 fn wait_until_unsealed(node: &NodeClient) -> Result<(), String> {

@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
-use crate::failure::Outcome;
+use crate::failure::{Ending, Outcome};
 use crate::invocation::{Invocation, members_of};
 use crate::output::table;
 use crate::output::value::go_text;
@@ -43,7 +43,7 @@ fn usage(run: &mut Invocation) -> Outcome {
         run.print(&format!("Period start: {}\nPeriod end: {}\n", time("start_time"), time("end_time")));
         run.print(&table::with_heading(&HEADING, rows(&report)));
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 /// The server expects full timestamps.

@@ -15,7 +15,7 @@ use serde_json::{Map, Value, json};
 
 use crate::args::Flag;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::input;
 use crate::invocation::Invocation;
 use crate::output::table;
@@ -171,7 +171,7 @@ fn health_check(run: &mut Invocation) -> Outcome {
     let configs = configuration(run.text("health-config"))?;
     if run.is("list") {
         run.print_structured(&configs.iter().map(|(name, config)| ((*name).to_owned(), Value::Object(config.0.clone()))).collect());
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     run.expect_args(1, 1)?;
     let is_default = !run.is("default-disabled");
@@ -183,7 +183,7 @@ fn health_check(run: &mut Invocation) -> Outcome {
         .collect();
     print(run, &results);
     let worst = results.iter().flat_map(|(_, findings)| findings).map(|finding| finding.severity).max();
-    Ok(worst.filter(|worst| *worst >= threshold).map_or(0, |worst| worst as u8))
+    Ok(Ending::Verdict(worst.filter(|worst| *worst >= threshold).map_or(0, |worst| worst as u8)))
 }
 
 fn print(run: &Invocation, results: &[(&str, Vec<Finding>)]) {

@@ -8,7 +8,7 @@ use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::client::Client;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::{Invocation, keys_of, members_of};
 use crate::output::table;
 use coffer_types::pem;
@@ -134,7 +134,7 @@ fn verify_sign(run: &mut Invocation) -> Outcome {
         let rows = results.map(|(name, result)| vec![name, result.to_string()]).collect();
         run.print(&format!("issuer:{parent}\nissued:{child}\n\n{}", table::with_heading(&["field", "value"], rows)));
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn list_intermediates(run: &mut Invocation) -> Outcome {
@@ -166,7 +166,7 @@ fn list_intermediates(run: &mut Invocation) -> Outcome {
         let rows = matches.iter().map(|(issuer, is_match)| vec![issuer.clone(), is_match.to_string()]).collect();
         run.print(&table::with_heading(&["intermediate", "match?"], rows));
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 /// Returns the path of an issuer, or those of all issuers of a mount.

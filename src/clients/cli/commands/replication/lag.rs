@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use super::text;
 use crate::call::ApiCall;
-use crate::failure::Outcome;
+use crate::failure::{Ending, Outcome};
 use crate::invocation::{Invocation, members_of};
 use crate::output::table;
 
@@ -46,7 +46,7 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
     } else {
         run.print(&table::with_heading(&HEADING, sites.iter().map(|site| FIELDS.map(|name| text(site, name)).into()).collect()));
     }
-    Ok(if sites.iter().all(|site| site["missed"] == 0) { 0 } else { 2 })
+    Ok(Ending::Verdict(if sites.iter().all(|site| site["missed"] == 0) { 0 } else { 2 }))
 }
 
 /// Percentiles by nearest rank. A missed marker ranks last, and has no value. A secondary shows a write before its acknowledgement has

@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 
 use super::text;
 use crate::call::ApiCall;
-use crate::failure::Outcome;
+use crate::failure::{Ending, Outcome};
 use crate::invocation::{Invocation, members_of};
 use crate::output::json::sorted;
 use crate::output::{table, value::go_text};
@@ -17,7 +17,7 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
     let members = members_of(&response);
     if run.is_structured() {
         run.print_structured(&sorted(&Value::Object(members)));
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     let modes = [("performance", "Performance"), ("dr", "DR")];
     let blocks: Vec<String> = modes
@@ -30,7 +30,7 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
     } else {
         run.print(&blocks.join("\n\n"));
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn block(title: &str, mode: &Map<String, Value>, kind: &str) -> String {

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use super::text;
 use crate::call::ApiCall;
 use crate::commands::operator::client_with_dr_token;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::{Invocation, members_of};
 
 /// Parts of the server's errors after which the switchover may still complete.
@@ -46,7 +46,7 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
     }
     run.warn_of(&envelope);
     run.print(&summary(&members_of(&envelope)));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 /// Repeats the dry run, which needs no further permission, until it names a primary. Returns `None` after [`FOLLOW_TIMEOUT`].

@@ -6,7 +6,7 @@ use super::text;
 use crate::call::ApiCall;
 use crate::client::Client;
 use crate::commands::operator::client_with_dr_token;
-use crate::failure::Outcome;
+use crate::failure::{Ending, Outcome};
 use crate::invocation::{Invocation, members_of};
 use crate::output::json::sorted;
 use crate::output::{table, value::go_text};
@@ -33,7 +33,7 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
     let mut sets = members_of(&response.map_err(|error| error.during("Error reading the replication topology"))?.unwrap_or_default());
     if run.is_structured() {
         run.print_structured(&sorted(&Value::Object(sets)));
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     let members = sets.values_mut().filter_map(|set| set.get_mut("members")?.as_array_mut()).flatten();
     members.filter_map(Value::as_object_mut).for_each(|member| mark_if_sealed(&client, member));
@@ -41,7 +41,7 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
     let blocks: Vec<String> =
         [("performance", "Performance replication"), ("dr", "DR replication")].into_iter().filter_map(block).collect();
     run.print(&if blocks.is_empty() { "Replication is disabled.".to_owned() } else { blocks.join("\n\n") });
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 /// A sealed site can't respond to the others, but its API does.

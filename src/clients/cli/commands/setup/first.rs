@@ -8,7 +8,7 @@ use super::{config_file, show_dry_run};
 use crate::call::ApiCall;
 use crate::commands::operator::init::{KEYS_LOST, machine_form};
 use crate::commands::site::texts;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::input;
 use crate::invocation::Invocation;
 use crate::set_folder::{ListedNode, SetFolder};
@@ -79,7 +79,7 @@ pub(super) fn run(run: &Invocation, machine: &Machine, site: &str) -> Outcome {
         folder.path().display(),
         run.program
     ));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn key_counts(run: &Invocation) -> Result<(i64, i64), Failure> {

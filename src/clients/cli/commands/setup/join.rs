@@ -12,7 +12,7 @@ use super::{config_file, show_dry_run};
 use crate::call::ApiCall;
 use crate::client::Client;
 use crate::commands::site::{REPLICATION_STATUS, texts};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::input;
 use crate::invitation::Invitation;
 use crate::invocation::Invocation;
@@ -215,5 +215,5 @@ fn show_result(run: &Invocation, server: &LocalServer<'_>, invitation: &Invitati
     } else {
         run.print(&format!("Success! {address} is a node of the site {:?}.", invitation.site));
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }

@@ -12,7 +12,7 @@ pub use server::INCOMPLETE_CLUSTER_FILE;
 
 use crate::args::Flag;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
 use machine::Machine;
 
@@ -80,5 +80,5 @@ fn show_dry_run(run: &Invocation, machine: &Machine, config: &str) -> Outcome {
         run.warn(&format!("Nothing was changed: this was a dry run. {} would contain:\n", machine.config_file.display()));
         run.print(config.trim_end());
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }

@@ -10,7 +10,7 @@ use super::live_sites::{LiveSite, LiveSites};
 use super::remove::Removal;
 use super::{items, texts};
 use crate::call::ApiCall;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
 use crate::set_folder::SetFolder;
 use coffer_authority::{Authority, NodeAddress, RemovalNote};
@@ -81,7 +81,7 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
         }
     }
     if problems.is_empty() {
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     Err(Failure::remote(format!(
         "The site {id:?} is removed, but other sites are still exposed:\n  {}\nStart or remove them, log in again, and repeat this command.",

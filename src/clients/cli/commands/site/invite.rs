@@ -10,7 +10,7 @@ use super::live_sites::{LiveSite, LiveSites};
 use super::texts;
 use crate::call::ApiCall;
 use crate::client::Client;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invitation::Invitation;
 use crate::invocation::Invocation;
 use crate::output::{table, value::go_text};
@@ -159,17 +159,17 @@ impl Draft {
                 invitation.expire_time, run.program
             ));
         }
-        Ok(0)
+        Ok(Ending::Complete)
     }
 
-    pub(super) fn show_dry_run(&self, run: &Invocation) -> u8 {
+    pub(super) fn show_dry_run(&self, run: &Invocation) -> Ending {
         let urls = Vec::from_iter(self.nodes.iter().map(NodeAddress::api_url));
         if run.is_structured() {
             run.print_structured(&json!({ "dry_run": true, "site": self.site, "addresses": urls }));
         } else {
             run.print(&format!("Nothing was changed: this was a dry run. {} can be invited to the site {:?}.", urls.join(", "), self.site));
         }
-        0
+        Ending::Complete
     }
 }
 
@@ -246,7 +246,7 @@ pub(super) fn list(run: &mut Invocation) -> Outcome {
         };
         run.print(&table::with_heading(&["Site", "Issued By", "Expires", "Unused Addresses"], invitations.iter().map(row).collect()));
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 pub(super) fn revoke(run: &mut Invocation) -> Outcome {
@@ -270,5 +270,5 @@ pub(super) fn revoke(run: &mut Invocation) -> Outcome {
     } else {
         run.print(&format!("Success! The invitation for {site:?} is revoked. Nodes that have joined stay in the set."));
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }

@@ -14,7 +14,7 @@ pub use live_sites::{LiveSites, REPLICATION_STATUS};
 
 use crate::args::Flag;
 use crate::command::{Command, OutputKind};
-use crate::failure::Outcome;
+use crate::failure::{Ending, Outcome};
 use crate::invocation::Invocation;
 use crate::set_folder;
 
@@ -119,7 +119,7 @@ pub const COMMANDS: &[Command] = &[
 fn nodes(run: &mut Invocation) -> Outcome {
     run.expect_args(0, 0)?;
     run.show_list("Nodes", &set_folder::nodes()?);
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 /// Returns the items of a JSON list; none for any other value.

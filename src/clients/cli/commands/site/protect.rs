@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::live_sites::{LiveSite, LiveSites};
 use super::{items, texts};
 use crate::call::ApiCall;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::input;
 use crate::invocation::Invocation;
 use crate::output::{table, value::go_text};
@@ -77,13 +77,14 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
     } else {
         run.print(&costs(durability, &settings, retention, &history, &round_trips));
         warnings.iter().for_each(|warning| run.warn(&format!("* {warning}")));
-        run.print(&match (is_dry_run, is_ready) {
-            (true, _) => "\nNothing was changed: this was a dry run.".to_owned(),
-            (_, true) => "\nSuccess! The set survives the loss of any one site. Log in again for a token that does so too.".to_owned(),
-            _ => format!("\nThe settings are stored, but automatic failover is not ready: {}", go_text(&failover["reason"])),
-        });
+        if is_dry_run {
+            run.print("\nNothing was changed: this was a dry run.");
+        } else if is_ready {
+            run.print("\nSuccess! The set survives the loss of any one site. Log in again for a token that does so too.");
+        }
     }
-    Ok(if is_dry_run || is_ready { 0 } else { 2 })
+    let left = || format!("The settings are stored, but automatic failover is not ready: {}", go_text(&failover["reason"]));
+    Ok(if is_dry_run || is_ready { Ending::Complete } else { Ending::Partial(left()) })
 }
 
 /// Returns the topology once `is_settled`, or else after [`SETTLE_TIMEOUT`].

@@ -10,7 +10,7 @@ use super::invite::{Draft, invitation_path, invitations_at};
 use super::live_sites::{LiveSite, LiveSites};
 use super::texts;
 use crate::call::ApiCall;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
 use crate::set_folder::SetFolder;
 use coffer_authority::NodeAddress;
@@ -59,7 +59,7 @@ pub(super) fn remove(run: &mut Invocation) -> Outcome {
     } else {
         run.print(&format!("Success! The site {id:?} is removed. Its machines still have the data and the keys: stop and erase them."));
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 pub(super) fn replace(run: &mut Invocation) -> Outcome {

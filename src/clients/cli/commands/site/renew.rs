@@ -2,7 +2,7 @@
 //!
 //! The host comes from the operator, and only the public key from the node's file: a node must not get a certificate for another one.
 
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::input;
 use crate::invocation::Invocation;
 use crate::set_folder::{self, SetFolder};
@@ -24,5 +24,5 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
         return Err(Failure::local(format!("the certificate is for {:?}, not for {:?}", former.host, address.host())));
     }
     run.print(root.issue(address.host(), &former.public_key, SystemClock.now())?.trim_end());
-    Ok(0)
+    Ok(Ending::Complete)
 }

@@ -13,7 +13,7 @@ use super::{items, texts};
 use crate::call::ApiCall;
 use crate::client::Client;
 use crate::config::Connection;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::fields::text;
 use crate::invocation::Invocation;
 use crate::set_folder::{self, SetFolder};
@@ -69,7 +69,7 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
             ca_cert.display()
         ));
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn refused(reason: &str) -> Failure {

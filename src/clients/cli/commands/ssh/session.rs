@@ -12,7 +12,7 @@ use nix::unistd::Pid;
 use tokio::process::Command;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use coffer_types::Secret;
 
 /// Exit code of `sshpass` for an unknown host key.
@@ -82,14 +82,14 @@ impl Session {
                             "sshpass exited with code 6 because the host key is unknown: log in with ssh once, or use -strict-host-key-checking"
                         );
                     }
-                    return Ok(code);
+                    return Ok(Ending::Verdict(code));
                 }
             }
         }
-        self.code(wait(Command::new(&self.program).args(&args)))
+        self.code(wait(Command::new(&self.program).args(&args))).map(Ending::Verdict)
     }
 
-    fn code(&self, exit: io::Result<ExitStatus>) -> Outcome {
+    fn code(&self, exit: io::Result<ExitStatus>) -> Result<u8, Failure> {
         let exit = exit.map_err(|error| Failure::remote(format!("failed to run {}: {error}", self.program)))?;
         let code = exit.code().or_else(|| exit.signal().map(|signal| 128 + signal));
         Ok(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1))

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use super::{ACCESSOR, ENTITY, FROM, PATH, TO, path_of, selection};
 use crate::args::Flag;
 use crate::command::{Command, OutputKind};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::fields::{items, number, text, texts};
 use crate::invocation::Invocation;
 use pages::JobEnd;
@@ -137,14 +137,23 @@ fn undo(run: &mut Invocation) -> Outcome {
             &json!({ "complete": is_complete, "objects": objects, "unchanged": unchanged, "hidden": hidden, "gaps": gaps }),
         );
     }
-    run.print_message(&format!("{}: {}.", if is_dry_run { "Dry run" } else { "Done" }, report.summary()));
+    let heading = match (is_dry_run, is_complete) {
+        (true, _) => "Dry run",
+        (false, true) => "Done",
+        (false, false) => "Done in part",
+    };
+    run.print_message(&format!("{heading}: {}.", report.summary()));
+    let mut left = Vec::new();
     if !remaining.is_empty() {
         let (named, others) = remaining.split_at(remaining.len().min(NAMED_MAX));
         let more = if others.is_empty() { String::new() } else { format!(", and {} more", others.len()) };
-        run.warn(&format!("Not undone completely, for the reasons above: {}{more}.", named.join(", ")));
+        left.push(format!("Not undone completely, for the reasons above: {}{more}.", named.join(", ")));
     }
     if !report.gaps.is_empty() {
-        run.warn("The undo may be incomplete: changes in the gaps above are not in the history, and stay.");
+        left.push("The undo may be incomplete: changes in the gaps above are not in the history, and stay.".to_owned());
     }
-    Ok(if is_complete { 0 } else { 2 })
+    if report.hidden > 0 {
+        left.push(format!("You may not read {} changed object(s), which stay as they are.", report.hidden));
+    }
+    Ok(if is_complete { Ending::Complete } else { Ending::Partial(left.join("\n")) })
 }

@@ -15,7 +15,7 @@ pub(super) fn copy_all(root: Scope<'_>) -> Step<Vec<Scope<'_>>> {
     while let Some(scope) = pending.pop() {
         let (source, target) = scope.list_both("sys/namespaces")?;
         for name in target.difference(&source) {
-            scope.only_in_target(name)?;
+            scope.login_only_in_target(name)?;
             revoke_credentials(&scope, name)?;
         }
         for name in &source {

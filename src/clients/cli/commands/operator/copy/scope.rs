@@ -127,7 +127,27 @@ impl<'p> Scope<'p> {
         Ok(())
     }
 
+    /// Reports a user, a role, an auth method or a namespace that only the target has. `-revoke` promises that the access which the
+    /// cluster has withdrawn ends there too, so it then needs a decision that names the object or its folder.
+    pub(super) fn login_only_in_target(&self, path: &str) -> Step {
+        if !self.pass.options.may_revoke {
+            return self.only_in_target(path);
+        }
+        let subject = [&self.namespace, path].concat();
+        let folder = subject.rfind('/').map_or(&*subject, |end| &subject[..=end]);
+        let is_accepted = self.pass.options.accepted.iter().any(|accepted| *accepted == subject || accepted == folder);
+        let text = "only in the target, where its logins still work: delete it there, or accept this path by name".to_owned();
+        let note = || {
+            self.pass.report.lock().add(NoteKind::Loss, Note { subject: subject.clone(), text, is_accepted });
+            Ok(())
+        };
+        self.attempt(path, note).map(drop)
+    }
+
     pub(super) fn only_in_target(&self, path: &str) -> Step {
+        if path.starts_with("auth/") && self.pass.options.may_revoke {
+            return self.login_only_in_target(path);
+        }
         let note = || {
             self.note(NoteKind::OnlyInTarget, path, "deleted in the cluster, or created in the target");
             Ok(())

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::call::ApiCall;
 use crate::client::Client;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::{Invocation, members_of};
 use crate::prompt;
 
@@ -42,7 +42,7 @@ pub(super) fn go_live(run: &mut Invocation) -> Outcome {
     let status = members_of(&status.unwrap_or_default());
     if status.get("held") != Some(&Value::Bool(true)) {
         run.print_message("The cluster is live already.");
-        return Ok(0);
+        return Ok(Ending::Complete);
     }
     if !run.is("force") && !run.is("source-stopped") {
         let can_prompt = prompt::is_terminal() && run.may_ask();
@@ -71,7 +71,7 @@ pub(super) fn go_live(run: &mut Invocation) -> Outcome {
         "Success! The cluster is live: it revokes leases and rotates credentials from now on.{due}\n\
          Don't unseal the old server again: it lacks the passwords that this cluster rotates."
     ));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 fn source_state(old: &Client) -> SourceState {

@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 use super::new_cluster::NewCluster;
 use crate::call::ApiCall;
 use crate::client::Client;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::{Invocation, members_of};
 use crate::progress::{CountingReader, Operation, line, with_line};
 use coffer_types::Secret;
@@ -116,7 +116,7 @@ impl TargetCluster {
              The cluster is held: it revokes no leases and rotates no credentials until you run: coffer operator migrate -go-live",
             client.address()
         ));
-        Ok(0)
+        Ok(Ending::Complete)
     }
 }
 
@@ -189,7 +189,7 @@ fn update(run: &Invocation, client: &Client, snapshot: &File) -> Outcome {
          -go-live",
         client.address()
     ));
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 /// Waits for a change of the node's state.

@@ -18,7 +18,7 @@ use crate::call::ApiCall;
 use crate::client::Client;
 use crate::command::{Command, OutputKind};
 use crate::commands::health::describe;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
 use crate::prompt;
 use crate::survey::{NODE_FLAG, NodeClient, NodeStatus, confirmed_nodes, probe_all};
@@ -110,7 +110,7 @@ fn restart(run: &mut Invocation) -> Outcome {
     if has_upgraded {
         run.warn(&format!("Once you no longer need to go back, finish the upgrade: {} operator finish-upgrade", run.program));
     }
-    Ok(0)
+    Ok(Ending::Complete)
 }
 
 impl Restart<'_> {

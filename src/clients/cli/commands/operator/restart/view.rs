@@ -44,7 +44,7 @@ impl View {
     fn use_confirmed_urls(&mut self, nodes: &[NodeClient], statuses: &[Result<NodeStatus, String>]) -> Result<(), Failure> {
         let mut unmatched: BTreeSet<&str> = nodes.iter().map(NodeClient::url).collect();
         for site in &mut self.set.sites {
-            if site.nodes.is_empty() {
+            if site.nodes.iter().all(|node| node.state == NodeState::Unreachable) {
                 return Err(Failure::remote(format!("No active node of {} responds.", site.id)));
             }
             for node in &mut site.nodes {

@@ -20,7 +20,7 @@ use serde_json::{Map, Value, json};
 use super::UNDECIDED;
 use super::report::quantity;
 use crate::call::ApiCall;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::{Invocation, members_of};
 use crate::output::table;
 use crate::progress::{Operation, with_progress};
@@ -53,7 +53,7 @@ pub(super) fn verify(run: &mut Invocation) -> Outcome {
     let operation = Operation { name: "compared", unit: "objects", total: None };
     with_progress(&operation, || findings.compared.load(Ordering::Relaxed), || compare_all(&servers))?;
     print(run, &findings);
-    Ok(if findings.differences.lock().is_empty() { 0 } else { UNDECIDED })
+    Ok(Ending::Verdict(if findings.differences.lock().is_empty() { 0 } else { UNDECIDED }))
 }
 
 fn compare_all(root: &Servers) -> Result<(), Failure> {
