@@ -37,6 +37,7 @@ static ENDPOINTS: &[Endpoint] = &[
         .fields(Fields::Typed(&[&[ACCESSOR]]))
         .writes(WriteScope::Local),
     Endpoint::new("control-group/deny", &[Update], "Denies or withdraws a deferred request.", SyncHandler(deny))
+        .rejects_unknown_fields()
         .fields(Fields::Typed(&[&[ACCESSOR, REASON]]))
         .writes(WriteScope::Local),
     Endpoint::new("config/control-group", &[Read], "Returns the settings of control groups.", SyncHandler(read_config)),

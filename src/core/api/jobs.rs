@@ -19,6 +19,7 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint::new("jobs", &[List], "Lists the jobs of this namespace and of those below it.", SyncHandler(list)).id("jobs-list"),
     Endpoint::new("jobs/:id", &[Read], "Returns the state and the progress of a job.", SyncHandler(read)).id("jobs-read"),
     Endpoint::new("jobs/:id/retry", &[Update], "Restarts a job that has failed or was cancelled.", SyncHandler(retry))
+        .rejects_unknown_fields()
         .access(Access::Sudo)
         .writes(WriteScope::Local)
         .id("jobs-retry"),
@@ -28,6 +29,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Stops a job. Its remaining leases stay, and revoked ones stay revoked.",
         SyncHandler(cancel),
     )
+    .rejects_unknown_fields()
     .access(Access::Sudo)
     .writes(WriteScope::Local)
     .id("jobs-cancel"),

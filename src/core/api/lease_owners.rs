@@ -60,6 +60,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Revokes all tokens and leases of an entity, in all clusters. The entity can log in again unless it is disabled.",
         SyncHandler(|_, call, txn| LeaseOwnersApi::revoke_entity(call, txn)),
     )
+    .rejects_unknown_fields()
     .fields(Fields::Typed(&[&[FORCE]]))
     .critical()
     .access(Access::Sudo)

@@ -163,6 +163,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Decrypts every row of a snapshot, and changes nothing.",
         AsyncHandler(|api, call, _| Box::pin(api.verify(call))),
     )
+    .rejects_unknown_fields()
     .writes(WriteScope::Nothing)
     .takes_snapshot(),
     Endpoint::new(

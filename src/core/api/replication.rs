@@ -213,6 +213,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Writes markers for one second, and returns the milliseconds until each secondary has acknowledged them.",
         AsyncHandler(|api, call, _| Box::pin(api.replication.measure_lag(call, &api.dr))),
     )
+    .rejects_unknown_fields()
     .fields(LAG),
     change(
         "replication/performance/switchover",

@@ -162,3 +162,19 @@ fn each_operation_and_field_of_vault_is_implemented_or_refused() {
     assert!(compared > 2000, "only {compared} fields were compared");
     assert!(dropped.is_empty(), "neither implemented nor refused:\n{}", dropped.join("\n"));
 }
+
+/// Writes that only Vault Enterprise or OpenBao describes, whose clients may send newer fields.
+const OF_OTHER_EDITIONS: &[&str] = &[];
+
+#[test]
+fn each_write_that_only_coffer_has_rejects_unknown_fields() {
+    let home = tempfile::tempdir().unwrap();
+    let server = Server::dev(home.path());
+    let (ours, theirs) = (surface_of_coffer(&server), surface_of_vault());
+    let own = ours.fields.keys().filter(|operation| !theirs.fields.contains_key(*operation));
+    let own = own.filter_map(|operation| operation.strip_prefix("post "));
+    let own = Vec::from_iter(own.filter(|path| !OF_OTHER_EDITIONS.iter().any(|prefix| path.starts_with(prefix))));
+    let response = |path: &str| server.json("POST", &format!("/v1{}", path.replace("{}", "x")), "root", &json!({ "dry-run": true }));
+    let lenient = Vec::from_iter(own.iter().filter(|path| !response(path).text.contains("unknown parameters: dry-run")));
+    assert!(own.len() > 20 && lenient.is_empty(), "{lenient:?}");
+}
