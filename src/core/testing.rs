@@ -332,6 +332,7 @@ pub fn bare_request(operation: Operation, path: &str) -> Request {
         connection: ClientConnection::default(),
         upload: None,
         snapshot: None,
+        exact_numbers: None,
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use maud::html;
+use maud::{Html, html};
 use serde_json::{Map, Value};
 
 use super::browser::{FormData, in_path};
@@ -12,6 +12,7 @@ use super::conflict;
 use super::input::{self, Input};
 use super::page_context::{NavSection, PageContext, Screen, ScreenError, ScreenOutcome, data_of, texts};
 use super::parts::{self, StatusStyle};
+use crate::advice::{self, in_form_words};
 
 /// Form field for the TTL of a wrapped response. It is not a field of the API.
 pub const WRAP: &str = "~wrap";
@@ -28,6 +29,8 @@ pub struct ActionForm {
     pub done: String,
     /// Next step, shown with the response.
     pub next: String,
+    /// Reason why the submitted form is not sent; empty if there is none.
+    pub objection: String,
     /// Navigation section of the form.
     pub area: NavSection,
     /// HTTP method.
@@ -106,19 +109,34 @@ impl ActionForm {
         call
     }
 
-    fn screen(&self, ctx: &PageContext<'_>, errors: &[String]) -> Screen {
-        self.screen_with(ctx.is_sent().then_some(&ctx.form), errors)
+    async fn screen(&self, ctx: &PageContext<'_>, errors: &[String]) -> Screen {
+        self.screen_with(ctx.is_sent().then_some(&ctx.form), errors, self.removal_preview(ctx).await)
     }
 
-    fn screen_with(&self, sent: Option<&FormData>, errors: &[String]) -> Screen {
+    /// Renders what the server would remove, if the form has the complete path.
+    async fn removal_preview(&self, ctx: &PageContext<'_>) -> Html {
+        let is_removal = self.is_danger && (self.method == "DELETE" || self.base.starts_with("sys/leases/revoke-"));
+        let in_path = self.inputs.iter().filter(|input| input.is_in_path && !input.value.is_empty());
+        let values = Vec::from_iter(in_path.map(|input| (input.name.to_string(), input.value.clone())));
+        match fill(&self.pattern, &values).filter(|_| is_removal) {
+            Some(path) => ctx.removal_preview(&format!("{}{path}", self.base)).await,
+            None => html! {},
+        }
+    }
+
+    fn screen_with(&self, sent: Option<&FormData>, errors: &[String], preview: Html) -> Screen {
+        let errors = Vec::from_iter(errors.iter().map(|error| in_form_words(error, &self.inputs)));
+        let is_named = |input: &Input| errors.iter().any(|error| error.contains(&format!("“{}”", input.label)));
+        let inputs = Vec::from_iter(self.inputs.iter().map(|input| Input { is_rare: input.is_rare && !is_named(input), ..input.clone() }));
         let body = html! {
             section.card.form {
                 @if !self.about.is_empty() { p.lead { (self.about) } }
+                (preview)
                 @if !errors.is_empty() {
-                    (parts::notice(StatusStyle::Bad, html! { strong { "The request failed" } ul { @for error in errors { li { (error) } } } }))
+                    (parts::notice(StatusStyle::Bad, html! { strong { "The request failed" } ul { @for error in &errors { li { (error) } } } }))
                 }
                 form method="post" {
-                    (input::show_all(&self.inputs, sent))
+                    (input::show_all(&inputs, sent))
                     @if let Some(word) = &self.confirm {
                         div.field {
                             label for="confirm" { "Type " code { (word) } " to confirm" }
@@ -176,7 +194,7 @@ impl ActionForm {
                     strong { "Preview of the changes" }
                     @for (label, before, after) in self.changes(ctx) { p { (label) ": " (before) " → " strong { (after) } } }
                     @if warnings.is_empty() { p { "There are no warnings." } }
-                    @else { ul { @for text in &warnings { li { (text) } } } }
+                    @else { ul { @for text in &warnings { li { (in_form_words(text, &self.inputs)) } } } }
                 }))
                 @if !checks.is_empty() {
                     h2 { "Checks" }
@@ -209,14 +227,17 @@ impl ActionForm {
     pub async fn show(&self, ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         let starts_with_preview = self.has_preview && self.inputs.iter().all(|input| input.is_rare);
         if !ctx.is_sent() && !starts_with_preview {
-            return Ok(self.screen(ctx, &[]).into());
+            return Ok(self.screen(ctx, &[]).await.into());
         }
         let (values, mut data) = match input::read(&self.inputs, &ctx.form) {
             Ok(read) => read,
-            Err(input_errors) => return Ok(self.screen(ctx, &input_errors).into()),
+            Err(input_errors) => return Ok(self.screen(ctx, &input_errors).await.into()),
         };
         if self.confirm.as_ref().is_some_and(|word| word != ctx.form.text("~confirm")) {
-            return Ok(self.screen(ctx, &["Nothing was changed: the confirmation text doesn't match".to_owned()]).into());
+            return Ok(self.screen(ctx, &["Nothing was changed: the confirmation text doesn't match".to_owned()]).await.into());
+        }
+        if !self.objection.is_empty() {
+            return Ok(self.screen(ctx, std::slice::from_ref(&self.objection)).await.into());
         }
         let Some(path) = fill(&self.pattern, &values) else { return Err(ScreenError::NotFound) };
         data.remove(conflict::TAG);
@@ -224,18 +245,21 @@ impl ActionForm {
         if self.has_preview && !ctx.form.has("~sure") {
             call.data.insert("dry_run".to_owned(), true.into());
             return match ctx.call_api(&call).await {
-                Ok(response) => Ok(self.preview(ctx, &response).into()),
-                Err(api_error) => Ok(self.screen(ctx, &[api_error.text_with_path()]).into()),
+                Ok(response) => match response["data"]["check_token"].as_str().and_then(|check| check.strip_prefix("failed: ")) {
+                    Some(reason) => Ok(self.screen(ctx, &[format!("Activation token: {reason}")]).await.into()),
+                    None => Ok(self.preview(ctx, &response).into()),
+                },
+                Err(api_error) => Ok(self.screen(ctx, &[api_error.text_with_path()]).await.into()),
             };
         }
         let next = fill(self.then, &values).filter(|next| !next.is_empty()).map(|next| in_path(&format!("{next}/")));
-        match ctx.call_api(&call).await {
+        match ctx.submit(&call).await {
             Ok(response) => Ok(self.result(ctx, call, response, next)),
             Err(api_error) if api_error.is_conflict() && call.condition.is_some() => {
                 let (errors, form) = conflict::resolve(&self.inputs, &ctx.form);
-                Ok(self.screen_with(Some(&form), &errors).into())
+                Ok(self.screen_with(Some(&form), &errors, self.removal_preview(ctx).await).into())
             }
-            Err(api_error) => Ok(self.screen(ctx, &[api_error.text_with_path()]).into()),
+            Err(api_error) => Ok(self.screen(ctx, &[api_error.text_with_path()]).await.into()),
         }
     }
 
@@ -259,7 +283,7 @@ impl ActionForm {
         let parts_of_answer = ["auth", "wrap_info"].map(|name| (name, response[name].as_object().cloned().unwrap_or_default()));
         let has_more = parts_of_answer.iter().any(|(_, members)| !members.is_empty());
         if (data.is_empty() || self.is_quiet) && !has_more && !matches!(self.method, "GET" | "LIST") {
-            let message = [self.sentence(ctx, &call)].into_iter().chain(warnings).collect::<Vec<_>>().join(" ");
+            let message = advice::message(self.sentence(ctx, &call), warnings);
             return ScreenOutcome::Redirect { to: next.unwrap_or_else(|| self.back().to_owned()), message, cookies: Vec::new() };
         }
         let is_once = has_more || parts::has_secret(&Value::Object(data.clone()));

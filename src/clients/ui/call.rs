@@ -57,6 +57,7 @@ impl ApiError {
         match (texts.is_empty(), self.status) {
             (false, _) => texts.join("; "),
             (true, 404) => format!("nothing found at {}", self.path),
+            (true, 301 | 307) => format!("a path can't have an empty part, as in {}", self.path),
             (true, status) => format!("the server returned status {status}"),
         }
     }

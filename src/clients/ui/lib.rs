@@ -7,6 +7,7 @@
 //! | --- | --- |
 //! | `browser`, `session` | HTTP requests and responses; the session cookie |
 //! | `call`, `page_context` | API calls; the context of one page request |
+//! | `advice`, `conflict` | previews of removals, and warnings; conditional writes |
 //! | `policy_paths` | the objects that the user's policies name |
 //! | `namespace` | the namespace that a page shows |
 //! | `input`, `action_form` | form fields from field schemas; forms that send one API request |
@@ -16,6 +17,7 @@
 //! Not here: authorization (the API's), sockets and bodies (`http`).
 
 mod action_form;
+mod advice;
 mod assets;
 mod browser;
 mod call;
@@ -112,6 +114,8 @@ pub trait Node: Send + Sync {
     ) -> Result<PolicyDecision, String>;
     /// Returns the other known nodes of this cluster.
     fn peers(&self) -> Vec<Peer>;
+    /// Reports whether this cluster is a secondary of either kind, also while it is sealed.
+    fn is_secondary(&self) -> bool;
     /// Sends a request about the seal to another node. Returns `None` if the node does not respond.
     async fn ask_peer(&self, name: &str, request: Request) -> Option<Response>;
     /// Sends a request to the active node. Returns `None` if this node is active, or if there is no response.

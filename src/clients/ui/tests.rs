@@ -224,6 +224,9 @@ impl Node for FakeNode {
         let names = policies.iter().map(|(name, _)| name.clone()).collect();
         Ok(PolicyDecision { is_conditional: true, rule: HOSTILE.to_owned(), policies: names, ..PolicyDecision::default() })
     }
+    fn is_secondary(&self) -> bool {
+        false
+    }
     fn peers(&self) -> Vec<Peer> {
         vec![Peer { name: HOSTILE.to_owned(), api_addr: HOSTILE.to_owned() }]
     }
@@ -636,7 +639,7 @@ fn replication_has_the_words_of_the_page_and_names_its_kind() {
     assert!(preview.contains(concat!("API version 2.0.1; this node runs Coffer ", env!("CARGO_PKG_VERSION"))), "{preview}");
     node.answers.insert("sys/replication/dr/primary/enable".to_owned(), json!({ "warnings": warnings }));
     let done = node.ask("POST", "/ui/do/dr-enable-primary", &headers, "~sure=yes");
-    let message = super::browser::in_query("This site is a DR primary now. Another warning.");
+    let message = super::browser::in_query("This site is a DR primary now.\nAnother warning.");
     assert!(
         header(&done, "set-cookie").is_some_and(|cookie| cookie.contains(&format!("={message};"))),
         "{:?}",

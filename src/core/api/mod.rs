@@ -43,6 +43,7 @@ mod policies;
 mod quotas;
 mod raft;
 mod remount;
+mod removal_preview;
 mod replication;
 #[cfg(test)]
 mod route_table_tests;
@@ -99,6 +100,7 @@ pub use policies::PoliciesApi;
 pub use quotas::QuotasApi;
 pub use raft::{RaftApi, takes_snapshot};
 pub use remount::RemountApi;
+pub use removal_preview::RemovalPreviewApi;
 pub use replication::ReplicationApi;
 pub use seal::SealApi;
 pub use server_info::ServerInfoApi;

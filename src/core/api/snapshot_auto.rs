@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
-use crate::base::SystemHandler::SyncHandler;
+use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint, keys};
 use crate::snapshots::auto::{AutoSnapshots, CREDENTIALS, FIELDS, Owner};
 use coffer_barrier::Txn;
@@ -72,6 +72,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Configures automated snapshots of the set, which its primary saves. Credentials are refused: each site has its own.",
         SyncHandler(|api, call, txn| configure(api, Owner::Set, call, txn)),
     )
+    .rejects_unknown_fields()
     .fields(Fields::Typed(&[FIELDS, CREDENTIALS]))
     .access(Access::Sudo)
     .writes(WriteScope::Shared),
@@ -96,6 +97,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Stores this site's credentials for a configuration of the set. Without fields, the site uses the identity of its servers.",
         SyncHandler(|api, call, txn| api.0.set_credentials(txn, name(call), call.data()).map(|()| Reply::empty())),
     )
+    .rejects_unknown_fields()
     .fields(Fields::Typed(&[CREDENTIALS]))
     .access(Access::Sudo)
     .writes(WriteScope::Local),
@@ -110,6 +112,13 @@ static ENDPOINTS: &[Endpoint] = &[
     )
     .access(Access::Sudo)
     .writes(WriteScope::Local),
+    Endpoint::new(
+        "storage/raft/snapshot-auto/saved/:name",
+        &[Read],
+        "Returns the names and sizes of the saved snapshots of a configuration. A folder is that of the active node.",
+        AsyncHandler(|api, call, txn| Box::pin(saved(api, call, txn))),
+    )
+    .access(Access::Sudo),
     Endpoint::new(
         "storage/raft/snapshot-auto/status/:name",
         &[Read],
@@ -130,6 +139,12 @@ fn name<'a>(call: &Call<'a>) -> &'a str {
 
 fn reply(data: Option<Map<String, Value>>) -> Reply {
     data.map_or_else(Reply::not_found, Reply::data)
+}
+
+async fn saved(api: &SnapshotAutoApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+    let Some(files) = api.0.saved(txn, name(call)).await? else { return Ok(Reply::not_found()) };
+    let files = Vec::from_iter(files.iter().map(|file| serde_json::json!({ "name": file.name, "bytes": file.bytes })));
+    Ok(Reply::json(serde_json::json!({ "snapshots": files })))
 }
 
 fn configure(api: &SnapshotAutoApi, owner: Owner, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {

@@ -60,6 +60,7 @@ impl Services {
                 policies: self.policies.clone(),
                 replication: self.replication.clone(),
             }),
+            Arc::new(api::RemovalPreviewApi { context: self.context.clone(), mounts: self.mounts.clone(), history: self.history.clone() }),
             Arc::new(api::WrappingApi::new(self.wrapping.clone(), self.policies.clone())),
             Arc::new(api::SealApi(self.seal.clone())),
             Arc::new(api::KeyShareApi::generate_root(share_operations.clone())),

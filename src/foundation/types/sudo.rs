@@ -67,6 +67,7 @@ const PATHS: &[&str] = &[
     "sys/storage/raft/snapshot-auto/config",
     "sys/storage/raft/snapshot-auto/config/+",
     "sys/storage/raft/snapshot-auto/credentials/+",
+    "sys/storage/raft/snapshot-auto/saved/+",
     "sys/storage/raft/snapshot-auto/set-config",
     "sys/storage/raft/snapshot-auto/set-config/+",
     "sys/upgrade/finish",

@@ -111,22 +111,23 @@ impl Set {
             count => Some(format!("{count} nodes")),
         };
         if self.sites.len() == 1 {
-            return format!("The cluster survives the loss of {}.", nodes.as_deref().unwrap_or("no node"));
+            return nodes
+                .map_or("The cluster can't spare a node.".to_owned(), |nodes| format!("The cluster survives the loss of {nodes}."));
         }
         let running = || self.sites.iter().filter(|site| site.state != SiteState::Unreachable);
         let spare: Vec<&str> = running().map(|site| site.id.as_str()).filter(|id| self.may_lose(id).is_ok()).collect();
         let sites = match spare.len() {
-            0 => "no site".to_owned(),
-            count if count == self.sites.len() => "any one site".to_owned(),
-            _ => format!("the site {}", spare.join(" or ")),
+            0 => None,
+            count if count == self.sites.len() => Some("any one site".to_owned()),
+            _ => Some(format!("the site {}", spare.join(" or "))),
         };
-        if let Some(nodes) = nodes {
-            return format!("The set survives the loss of {nodes} at each site, and of {sites}.");
-        }
+        let sentence = match (&nodes, sites) {
+            (Some(nodes), Some(sites)) => format!("The set survives the loss of {nodes} at each site, and of {sites}."),
+            (Some(nodes), None) => format!("The set survives the loss of {nodes} at each site, but it can't spare a site."),
+            (None, Some(sites)) => format!("The set survives the loss of {sites}."),
+            (None, None) => "The set can't spare a site.".to_owned(),
+        };
         let fragile: Vec<&str> = running().filter(|site| site.failure_tolerance() == 0).map(|site| site.id.as_str()).collect();
-        match fragile.as_slice() {
-            [] => format!("The set survives the loss of {sites}."),
-            _ => format!("The set survives the loss of {sites}. No node can be spared at {}.", fragile.join(", ")),
-        }
+        if fragile.is_empty() { sentence } else { format!("{sentence} If a node fails at {}, that site stops.", fragile.join(" or ")) }
     }
 }

@@ -5,6 +5,7 @@ mod control_groups;
 mod live;
 mod long_list;
 mod page;
+mod repairs;
 mod plugins {
     mod page;
 }

@@ -103,10 +103,12 @@ fn the_replication_guide_works_in_a_browser() {
     browser.open(&format!("http://127.0.0.1:{}/ui/replication", primary.port));
     browser.press("Paths filter of eu-west");
     browser.choose("The secondary gets", "Everything except these");
-    browser.press("Save");
+    browser.press("Preview changes");
     browser.sees("Select at least one mount or namespace.");
     browser.tick("secret/");
     browser.is_accessible();
+    browser.press("Preview changes");
+    browser.sees("loses its copy of secret/");
     browser.press("Save");
     browser.sees("everything except some paths");
     let login = secondary.put_ok("auth/userpass/login/tester", "", &json!({ "password": "changeme" }));

@@ -86,8 +86,9 @@ fn the_page_of_all_sites_switches_over_and_changes_the_settings() {
     browser.press("Schedule snapshots");
     browser.fill("Name", "hourly");
     browser.fill("Folder or prefix", folder.path().join("snapshots").to_str().unwrap());
-    browser.fill("Most bytes in the folder", "1000000000");
+    browser.fill("Space in the folder", "1 GB");
     browser.press("Save");
+    browser.press("Sites");
     browser.sees("hourly: every 1 h at us");
 
     browser.press("Sites");

@@ -102,7 +102,11 @@ impl Browser {
     /// Waits until `text` is visible.
     #[track_caller]
     pub fn sees(&self, text: &str) {
-        wait_until(&format!("{text:?} is on the page"), PAGE_TIMEOUT, || self.text().contains(text));
+        let start = Instant::now();
+        while !self.text().contains(text) {
+            assert!(start.elapsed() < PAGE_TIMEOUT, "the page lacks {text:?}:\n{}", self.text());
+            std::thread::sleep(Duration::from_millis(50));
+        }
     }
 
     /// Waits for a matching element that accepts the action, and performs it. The page may change while waiting, and menus hide their

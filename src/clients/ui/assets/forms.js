@@ -77,6 +77,7 @@ const showView = async (url, control) => {
   if (!bar.isEqualNode(page.querySelector(".bar"))) bar.replaceWith(page.querySelector(".bar"));
   replaceContent(page);
   scrolled().forEach((part, at) => part.scrollTo(...(offsets[at] ?? [0, 0])));
+  if (main.querySelector("#said .busy")) scrollTo(0, 0);
   (findControl(label) ?? main).focus({ preventScroll: true });
 };
 

@@ -105,7 +105,8 @@ document.addEventListener("submit", async (event) => {
       const paragraphs = lines.map((line) => Object.assign(document.createElement("p"), { textContent: line }));
       return form.replaceChildren(...paragraphs, Object.assign(document.createElement("a"), { href: "/ui/", className: "button", textContent: "Continue" }));
     }
-    message.textContent = text.startsWith("{") ? JSON.parse(text).errors.join("; ") || `The server answered ${answer.status}.` : text;
+    const error = text.startsWith("{") ? JSON.parse(text).errors.join("; ") || `The server answered ${answer.status}.` : text;
+    message.textContent = error.replace("use the snapshot-force API", "tick the box above");
   } catch {
     message.textContent = "The server does not answer: look whether the snapshot is in place before you try again.";
   }

@@ -105,7 +105,9 @@ pub fn render_page(ctx: &PageContext<'_>, screen: Screen, around: &FrameData) ->
                         nav.way aria-label="You are here" { ol { @for (text, to) in &screen.way { li { a href=(to) { (text) } } } } }
                     }
                     div.heading data-region="heading" { h1 { (screen.title) } div.actions { (screen.actions) } }
-                    div #said aria-live="polite" { @if let Some(message) = message { (parts::notice(StatusStyle::Good, html! { (message) })) } }
+                    div #said aria-live="polite" { @for (at, line) in message.iter().flat_map(|message| message.lines()).enumerate() {
+                        (parts::notice(if at > 0 || line == super::EXPIRED { StatusStyle::Busy } else { StatusStyle::Good }, html! { (line) }))
+                    } }
                     @if ctx.session.is_some() && ctx.seal["held"] == true { (parts::notice(StatusStyle::Busy, html! { (HELD) })) }
                     (alarm(ctx, around))
                     (screen.body)

@@ -24,6 +24,7 @@ const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; i
 const MESSAGE_COOKIE: &str = "coffer-said";
 /// Cookie with `light` or `dark`, if the user has chosen a theme.
 const THEME: &str = "coffer-theme";
+const EXPIRED: &str = "Your session has expired. Sign in again to continue.";
 
 /// Error text of the API while no node is active.
 const NO_ACTIVE: &str = "active cluster node not found";
@@ -158,7 +159,7 @@ async fn renew(ctx: &mut PageContext<'_>) -> Option<String> {
 /// Redirects to the sign-in screen, and back afterwards.
 fn sign_in_again(ctx: &PageContext<'_>) -> ScreenOutcome {
     let to = url("/ui/sign-in", &[("to", if ctx.is_sent() { "" } else { &ctx.request.uri })]);
-    let message = if ctx.session.is_some() { "Your session has expired. Sign in again to continue." } else { "" };
+    let message = if ctx.session.is_some() { EXPIRED } else { "" };
     ScreenOutcome::Redirect { to, message: message.to_owned(), cookies: vec![Session::forget(ctx.request, ctx.cluster_id())] }
 }
 

@@ -8,6 +8,8 @@ use std::borrow::Cow;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use coffer_types::Ttl;
+use coffer_types::text::parse_bytes;
 use serde_json::{Map, Value};
 
 pub use self::show::{show, show_all};
@@ -30,6 +32,8 @@ pub enum InputKind {
     Number,
     /// Boolean, or unset.
     Flag,
+    /// Size, with or without a unit.
+    Bytes,
     /// Duration.
     Duration,
     /// List with one item per line.
@@ -164,6 +168,13 @@ impl Input {
             (InputKind::Map, Value::Object(members)) => {
                 members.iter().map(|(k, v)| format!("{k}={}", plain(v))).collect::<Vec<_>>().join("\n")
             }
+            (InputKind::Duration, Value::String(text)) => Ttl::parse(text).map_or_else(|_| text.clone(), Ttl::short_string),
+            (InputKind::Duration, Value::Number(seconds)) if let Some(seconds @ 1..) = seconds.as_u64() => Ttl(seconds).short_string(),
+            (InputKind::Bytes, Value::Number(bytes)) if let Some(bytes) = bytes.as_u64() => {
+                let units = [(1 << 30, " GiB"), (1_000_000_000, " GB"), (1 << 20, " MiB"), (1_000_000, " MB")];
+                let (size, unit) = units.into_iter().find(|(size, _)| bytes.is_multiple_of(*size)).unwrap_or((1, ""));
+                format!("{}{unit}", bytes / size)
+            }
             (InputKind::Json, value) => serde_json::to_string_pretty(value).unwrap_or_default(),
             (_, value) => plain(value),
         }
@@ -218,6 +229,7 @@ fn typed(input: &Input, sent: &FormData) -> Result<Option<Value>, String> {
             if sent.has(&format!("encode~{name}")) { STANDARD.encode(text).into() } else { text.into() }
         }
         InputKind::Number => text.trim().parse::<i64>().map_err(|_| wrong("must be an integer"))?.into(),
+        InputKind::Bytes => parse_bytes(text).ok_or_else(|| wrong("must be a size such as 500 MB or 10 GiB"))?.into(),
         InputKind::Flag => (text == "yes").into(),
         InputKind::List => lines().flat_map(|line| line.split(',')).map(|item| Value::from(item.trim())).collect(),
         InputKind::Map => {

@@ -26,7 +26,7 @@ fn field(input: &Input, sent: Option<&FormData>, is_marked: bool) -> Html {
         div.field {
             label for=(id) { (input.label) @if required && is_marked { span.faint { " (required)" } } }
             @match &input.kind {
-                InputKind::Line | InputKind::Duration => {
+                InputKind::Line | InputKind::Duration | InputKind::Bytes => {
                     input type="text" id=(id) name=(name) value=(text) required[required] aria-describedby=[described] autocomplete="off" autocapitalize="off" spellcheck="false"
                         placeholder=[(input.kind == InputKind::Duration).then_some("for example 30m, 12h or 7d")];
                 }

@@ -5,7 +5,7 @@ use qrcode::{Color, QrCode};
 use serde_json::Value;
 
 use super::{copy_button, duration, moment, pem};
-use coffer_types::Timestamp;
+use coffer_types::{Timestamp, Ttl};
 
 /// Response fields that contain credentials.
 const SECRET: &[&str] = &[
@@ -87,15 +87,24 @@ pub fn copyable(name: &str, content: &Value) -> Html {
     }
 }
 
+fn is_duration(name: &str) -> bool {
+    ["ttl", "duration", "period", "delete_version_after"].iter().any(|end| name.ends_with(end))
+}
+
 fn inside(above: &str, name: &str, content: &Value) -> Html {
     match content {
         Value::Null => html! { span.faint { "–" } },
         Value::Bool(flag) => html! { (if *flag { "yes" } else { "no" }) },
-        Value::Number(number) => {
-            match number.as_u64().filter(|seconds| *seconds > 0 && ["ttl", "duration", "period"].iter().any(|end| name.ends_with(end))) {
-                Some(seconds) => html! { (duration(seconds)) },
-                None => html! { (number) },
-            }
+        Value::Number(number) => match number.as_u64().filter(|seconds| *seconds > 0 && is_duration(name)) {
+            Some(seconds) => html! { (duration(seconds)) },
+            None => html! { (number) },
+        },
+        Value::String(text)
+            if is_duration(name)
+                && text.ends_with("m0s")
+                && let Ok(ttl @ Ttl(1..)) = Ttl::parse(text) =>
+        {
+            html! { (duration(ttl.0)) }
         }
         // TOTP key for an authenticator app, which scans a QR code.
         Value::String(text) if text.starts_with(OTP_URL) => html! {

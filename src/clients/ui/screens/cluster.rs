@@ -58,7 +58,7 @@ pub async fn show(ctx: &PageContext<'_>, rest: &str) -> Result<ScreenOutcome, Sc
             }
         }
     };
-    let actions = html! { @if rights.may("read", SNAPSHOT) { a.button href="/ui/cluster/snapshot" download="coffer.snap" { "Download a snapshot" } } @if rights.may_write(SNAPSHOT) { (parts::button("/ui/cluster/restore", "Restore a snapshot")) } };
+    let actions = html! { @if rights.may("read", SNAPSHOT) { a.button href="/ui/cluster/snapshot" download="coffer.snap" { "Download a snapshot" } } @if rights.may_write(SNAPSHOT) { (parts::button(super::schedules::ADDRESS, "Automated snapshots")) (parts::button("/ui/cluster/restore", "Restore a snapshot")) } };
     let screen = Screen::new(NavSection::Status, "Server", parts::live("/ui/cluster", 5, body));
     Ok(screen.actions(actions).call(ApiCall::read(NODES)).call(ApiCall::read(STATE)).into())
 }

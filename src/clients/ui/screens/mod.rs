@@ -22,6 +22,7 @@ mod policies;
 mod policy_hints;
 pub mod replication;
 mod restore;
+mod schedules;
 mod secrets;
 mod shares;
 mod sign_in;
@@ -32,6 +33,7 @@ mod tools;
 use super::browser::FormData;
 use super::page_context::{PageContext, ScreenError, ScreenOutcome};
 use super::{frame, namespace, parts};
+use crate::call::{ApiCall, ApiError};
 
 /// Reports whether other sites may submit a form to `path`: identity providers return the result of a login this way. Such a form cannot
 /// change anything for the signed-in user.
@@ -83,6 +85,9 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         _ if ctx.session.is_none() => return sign_in::ask(ctx).await,
         _ => {}
     }
+    if first != "sign-out" {
+        check_namespace(ctx).await?;
+    }
     match first {
         "" | "init" | "join" => Ok(go("/ui/secrets/")),
         "sign-out" if ctx.is_sent() => sign_in::end(ctx).await,
@@ -108,6 +113,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         "unseal" => shares::unseal(ctx).await,
         "rekey" | "rekey-recovery-key" => shares::rekey(ctx).await,
         "generate-root" => shares::generate_root(ctx).await,
+        "cluster" if rest == "schedules" => schedules::show(ctx).await,
         "cluster" if rest == "restore" => restore::show(ctx).await,
         "cluster" => cluster::show(ctx, rest).await,
         "plugins" => plugins::show(ctx).await,
@@ -116,5 +122,17 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         "do" if rest == "enable-auth" && !ctx.query.has("type") => Ok(actions::mounts::choice(ctx, true).await.into()),
         "do" => actions::run(rest, ctx).await,
         _ => Err(ScreenError::NotFound),
+    }
+}
+
+/// Rejects a namespace that the session can't reach, with the same response whether it exists or not.
+async fn check_namespace(ctx: &PageContext<'_>) -> Result<(), ApiError> {
+    let is_below_own = ctx.session.as_ref().is_none_or(|session| ctx.namespace.starts_with(&session.namespace));
+    if is_below_own || ctx.namespace.is_empty() {
+        return Ok(());
+    }
+    match ctx.call_api(&ApiCall::read("sys/internal/ui/namespaces")).await {
+        Err(error) if error.status < 500 => Err(ApiError { status: 403, ..ApiError::because("permission denied") }),
+        _ => Ok(()),
     }
 }

@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::{mounts, permissions, policy_hints};
 use crate::action_form::at;
+use crate::advice;
 use crate::call::{ApiCall, ApiError};
 use crate::conflict;
 use crate::page_context::{NavSection, PageContext, Screen, ScreenError, ScreenOutcome, texts};
@@ -51,7 +52,7 @@ pub async fn show(ctx: &PageContext<'_>, name: &str) -> Result<ScreenOutcome, Sc
 async fn save(ctx: &PageContext<'_>, name: &str, condition: Option<Condition>) -> Result<ScreenOutcome, ApiError> {
     let call = ApiCall::write(path_of(name), json!({ "policy": ctx.form.text("policy") })).only_if(condition);
     let warnings = texts(&ctx.call_api(&call).await?["warnings"]);
-    let message = ["Saved.".to_owned()].into_iter().chain(warnings).collect::<Vec<_>>().join(" ");
+    let message = advice::message("Saved.".to_owned(), warnings);
     Ok(ScreenOutcome::Redirect { to: at(&format!("policies/{}", name.to_lowercase())), message, cookies: Vec::new() })
 }
 
@@ -114,6 +115,7 @@ async fn one(ctx: &PageContext<'_>, name: &str) -> Result<ScreenOutcome, ScreenE
     let hints = policy_hints::unreachable(text, &mounts::all(ctx, false).await.unwrap_or_default());
     let may_write = rights.may_write(&path) && name != "root";
     let may_delete = rights.may("delete", &path) && !["root", "default"].contains(&name);
+    let effects = if may_delete { ctx.removal_effects(&path).await.join(" ") } else { String::new() };
     let body = html! {
         @if has_conflict { (present.notice(html! { pre.text tabindex="0" { "\n" (stored) } })) }
         @else if let Some(error) = &error { (parts::notice(StatusStyle::Bad, html! { strong { "Nothing was changed: " } (error.text()) })) }
@@ -128,7 +130,7 @@ async fn one(ctx: &PageContext<'_>, name: &str) -> Result<ScreenOutcome, ScreenE
             section.card.form.wide { form method="post" { (present.field(ctx, has_conflict)) (editor(text)) div.actions { button.button.main type="submit" { "Save" } } } }
         } @else { section.card { pre.text tabindex="0" { "\n" (stored) } } }
         @if may_delete {
-            form.below method="post" { (present.field(ctx, has_conflict)) button.button.danger type="submit" name="delete" value="yes" data-sure=(format!("Tokens with the policy {name} lose its permissions. Delete the policy?")) { "Delete this policy" } }
+            form.below method="post" { (present.field(ctx, has_conflict)) button.button.danger type="submit" name="delete" value="yes" data-sure=(format!("Tokens with the policy {name} lose its permissions. {effects} Delete the policy?")) { "Delete this policy" } }
         }
     };
     let way = ("Policies", "/ui/policies/");

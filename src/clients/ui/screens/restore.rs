@@ -26,7 +26,9 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
     let body = html! {
         section.card.form {
             p.lead { "The snapshot replaces all secrets, users and policies of the cluster. What was revoked since stays revoked. The present state is saved on the active node first." }
-            @if leader["is_self"] != true {
+            @if ctx.node.is_secondary() {
+                (parts::notice(StatusStyle::Busy, html! { "This site is a secondary. Restore the snapshot at its primary, from which all sites receive it. " a href="/ui/replication/sites" { "Show all sites" } "." }))
+            } @else if leader["is_self"] != true {
                 (parts::notice(StatusStyle::Busy, html! { "Only the active node can restore a snapshot. " a href=(format!("{active}/ui/cluster/restore")) { "Open the active node" } "." }))
             } @else {
                 form method="post" data-upload {

@@ -185,6 +185,7 @@ impl TokenFixture {
             connection: ClientConnection::default(),
             upload: None,
             snapshot: None,
+            exact_numbers: None,
         };
         for _ in 0..10 {
             let now = self.now();

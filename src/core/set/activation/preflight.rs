@@ -115,7 +115,8 @@ impl Activation {
         data.extend(held);
         let reply = reply(data).warn(cost);
         let saved = if self.keeps_own(call)? { self.snapshots.announced() } else { None };
-        Ok(saved.into_iter().fold(reply, Reply::warn))
+        let keys = "From then on, its nodes are unsealed with the keys of the primary. Its present keys no longer work.".to_owned();
+        Ok(saved.into_iter().chain([keys]).fold(reply, Reply::warn))
     }
 
     /// Reports whether to save a snapshot before all rows are deleted: there is data, and the operator did not decline.

@@ -64,6 +64,12 @@ impl Replication {
         }
         reply.warnings.extend(self.warn_of_distance(&config.failover)?);
         if dry_run::is_requested(call)? {
+            if before.is_more_durable_than(&config) {
+                reply = reply.warn("The durability is lowered: a failover can then lose acknowledged writes and revocations.");
+            }
+            if before.failover.group.is_some() && config.failover.group.is_none() {
+                reply = reply.warn("Automatic failover ends: if the primary is lost, writes fail until an operator promotes a site.");
+            }
             return Ok(dry_run::instead_of(reply));
         }
         ReplicationConfig::store(&mut txn, Some(&config))?;

@@ -12,7 +12,7 @@ use crate::set::record::{FilterMode, FilterVersion, PathsFilter, SecondaryRecord
 use crate::set::site::cannot;
 use crate::set::{Replication, dry_run};
 use coffer_barrier::Txn;
-use coffer_sdk::{Call, EngineError, Reply};
+use coffer_sdk::{Call, EngineError, MountClass, Reply};
 use coffer_state_machine::WalLog;
 use coffer_types::Scope;
 
@@ -80,8 +80,18 @@ impl Replication {
             let (mounts, namespaces) = filter.map(|filter| self.denied_by(filter)).transpose()?.unwrap_or_default();
             Ok(&mounts | &namespaces)
         };
+        if before.is_none() && after.is_some() && self.gate.has_auto_failover() {
+            reply =
+                reply.warn(format!("{id:?} can no longer replace the primary or confirm its writes, which can end automatic failover."));
+        }
         let before = denied(before)?;
         let after = denied(after)?;
+        let router = self.mounts.router().map_err(|error| EngineError::Unavailable(error.to_string()))?;
+        let logins = router.all().filter(|mounted| mounted.class == MountClass::Auth && mounted.mount.scope == Scope::Shared);
+        let logins = Vec::from_iter(logins.filter(|mounted| mounted.row.kind != "token").map(|mounted| &mounted.mount.path));
+        if logins.iter().all(|path| after.contains(*path)) && !logins.iter().all(|path| before.contains(*path)) {
+            reply = reply.warn(format!("{id:?} loses its last shared auth method: without a local one, nobody can log in there."));
+        }
         let removed = Vec::from_iter(&after - &before);
         let added = Vec::from_iter(&before - &after);
         if !removed.is_empty() {

@@ -14,6 +14,7 @@ use crate::set::peers::RESPONSE_TIME;
 use crate::set::peers::reply_in;
 use crate::set::protocol::{CallError, GetHealth, HealthScope, MemberState, MemberStatus};
 use crate::set::record::{Member, members};
+use crate::set::site::is_revocation;
 
 /// Collects facts for another member.
 #[async_trait]
@@ -72,6 +73,7 @@ impl Replication {
             failover_obstacle: failover["reason"].as_str().map(str::to_owned),
             failover_voters: voters.filter_map(|voter| Some((voter["id"].as_str()?.to_owned(), voter["reachable"] == true))).collect(),
             closed_reason: self.gate.staleness(),
+            is_revoked: self.streams.describe().get("last_error").and_then(|error| error.as_str()).is_some_and(is_revocation),
             ..site
         })
     }

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 pub use addresses::{cluster_addr, configured_addrs, merge_addrs, parse_addrs};
 pub use errors::cannot;
+pub(crate) use secondaries::is_revocation;
 
 use crate::base::{NodeContext, WriteError, keys};
 use crate::set::protocol::PrimaryContact;

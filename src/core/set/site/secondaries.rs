@@ -91,3 +91,8 @@ impl LocalSite {
         self.ctx.begin().ok().and_then(|txn| txn.children(&keys::secondaries(self.log), None, SECONDARIES_MAX).ok()).unwrap_or_default()
     }
 }
+
+/// Reports whether `error` is the reason with which a primary rejects a revoked secondary.
+pub(crate) fn is_revocation(error: &str) -> bool {
+    error.contains(REVOKED) || error.contains(DR_REVOKED)
+}

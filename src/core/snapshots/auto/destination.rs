@@ -105,24 +105,32 @@ impl SnapshotDestination {
         format!("{}-{:0DIGITS$}-{}{SUFFIX}", self.config.file_prefix, u128::from(at.0) * 1_000_000, self.mark)
     }
 
+    /// Returns the saved snapshots of this configuration, oldest first.
+    ///
+    /// # Errors
+    /// With a text for the operator.
+    pub fn list(&self) -> Result<Vec<SnapshotFile>, String> {
+        let AutoConfig { path_prefix, storage, .. } = &self.config;
+        match storage {
+            StorageTarget::Local { .. } => {
+                list_files(Path::new(path_prefix), |name| self.is_own(name)).map_err(|error| format!("{path_prefix}: {error}"))
+            }
+            StorageTarget::S3(bucket) => {
+                let keys = self.folder_of_keys();
+                let mut there = self.objects.list(bucket, &format!("{keys}{}-", self.config.file_prefix))?;
+                there.retain(|object| object.name.strip_prefix(&keys).is_some_and(|name| self.is_own(name)));
+                Ok(there)
+            }
+        }
+    }
+
     /// Removes the oldest snapshots of this configuration beyond `retain`. Returns the bytes of the remaining ones.
     ///
     /// # Errors
     /// With a text for the operator.
     pub fn rotate(&self) -> Result<u64, String> {
         let AutoConfig { path_prefix, retain, storage, .. } = &self.config;
-        let folder = Path::new(path_prefix);
-        let mut own = match storage {
-            StorageTarget::Local { .. } => {
-                list_files(folder, |name| self.is_own(name)).map_err(|error| format!("{path_prefix}: {error}"))?
-            }
-            StorageTarget::S3(bucket) => {
-                let keys = self.folder_of_keys();
-                let mut there = self.objects.list(bucket, &format!("{keys}{}-", self.config.file_prefix))?;
-                there.retain(|object| object.name.strip_prefix(&keys).is_some_and(|name| self.is_own(name)));
-                there
-            }
-        };
+        let (folder, mut own) = (Path::new(path_prefix), self.list()?);
         let retained = own.split_off(own.len().saturating_sub(*retain));
         for old in own {
             match storage {

@@ -7,9 +7,12 @@ use coffer_types::Ttl;
 use serde_json::{Map, Value, json};
 
 use super::config::{self, AutoConfig, Owner, StorageTarget};
+use super::destination::SnapshotDestination;
 use super::status::Status;
 use super::{AutoSnapshots, CONFIGS_MAX};
 use crate::base::keys;
+use coffer_pool::run_blocking;
+use coffer_snapshot::SnapshotFile;
 
 /// Longest name of a configuration, in bytes.
 const NAME_BYTES_MAX: usize = 128;
@@ -123,6 +126,17 @@ impl AutoSnapshots {
             status.insert("next_snapshot_start".to_owned(), json!(""));
         }
         Ok(Some(status))
+    }
+
+    /// Returns the snapshots of the configuration `name` that the active node finds at its destination.
+    ///
+    /// # Errors
+    /// If the destination can't be listed.
+    pub async fn saved(&self, txn: &mut Txn, name: &str) -> Result<Option<Vec<SnapshotFile>>, EngineError> {
+        let Some(Schedule { owner, config, .. }) = self.schedule(txn, name)? else { return Ok(None) };
+        let destination = SnapshotDestination::new(config.map_err(EngineError::Invalid)?, name, &self.id_of(owner), self.objects.clone());
+        let listed = run_blocking(move || destination.list()).await.map_err(|error| EngineError::Internal(error.to_string()))?;
+        listed.map(Some).map_err(EngineError::Invalid)
     }
 
     pub(crate) fn health(&self, txn: &mut Txn) -> Result<Vec<Backup>, EngineError> {

@@ -175,5 +175,6 @@ fn write_request(path: &str, data: FieldData) -> Result<Request, EngineError> {
         connection: ClientConnection::default(),
         upload: None,
         snapshot: None,
+        exact_numbers: None,
     })
 }

@@ -134,6 +134,11 @@ impl Node for Api {
         Ok(PolicyDecision { is_allowed, is_sudo, is_conditional, rule, capabilities, policies })
     }
 
+    fn is_secondary(&self) -> bool {
+        let store = &self.core.context().store;
+        store.role().is_secondary() || store.dr_role().is_secondary()
+    }
+
     fn peers(&self) -> Vec<Peer> {
         let status = self.core.context().raft.status();
         let raft = status.borrow();

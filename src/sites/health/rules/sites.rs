@@ -13,6 +13,11 @@ const ISSUER_MARGIN_MS: u64 = 30 * DAY_MS;
 const REPAIR_NETWORK: &str = "Repair the network between the cluster ports of the sites.";
 
 pub(super) fn check(set: &Set, findings: &mut Findings) {
+    if let Some(site) = set.site(&set.observer).filter(|site| site.is_revoked) {
+        let advice = "Don't promote it: the primary still runs. Connect it with a new activation token, or erase its machines.";
+        let message = format!("This site was revoked: {} receives no updates, and its data is out of date.", site.id);
+        return findings.add(Kind::SecondaryDisconnected, Critical, Subject::Site(site), message, advice);
+    }
     match set.primary() {
         Some(primary) => check_primary(set, primary, findings),
         None => {
@@ -54,7 +59,8 @@ fn advice_for_failover(set: &Set) -> String {
             return format!("{} can't reach {other}. {REPAIR_NETWORK}", site.id);
         }
     }
-    "Resolve the findings of the other sites, and start all witnesses.".to_owned()
+    let has_witness = set.sites.iter().flat_map(|site| site.failover_voters.keys()).any(|voter| set.site(voter).is_none());
+    format!("Resolve the findings of the other sites{}.", if has_witness { ", and start all witnesses" } else { "" })
 }
 
 /// Reports whether a majority of the voters is unreachable for the primary, although sites with their names stream from it.

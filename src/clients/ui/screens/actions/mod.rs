@@ -18,6 +18,7 @@ pub fn post(area: NavSection, title: &str, base: &str, button: &str, back: (&str
         title: title.to_owned(),
         about: String::new(),
         outcome: String::new(),
+        objection: String::new(),
         done: String::new(),
         next: String::new(),
         area,

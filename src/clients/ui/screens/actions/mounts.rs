@@ -138,7 +138,7 @@ pub async fn find(what: &str, is_auth: bool, ctx: &PageContext<'_>) -> Option<Ac
             .about(if is_auth {
                 "Revokes all tokens that it issued, and deletes its users and roles."
             } else {
-                "Deletes all of its data and revokes all of its leases. Only a history or a backup brings the data back."
+                "Deletes all of its data and revokes all of its leases."
             })
             .done(&format!("The {one} {{path}}/ is disabled."))
             .deletes(&name),

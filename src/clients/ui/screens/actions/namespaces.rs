@@ -30,10 +30,6 @@ pub fn find(id: &str, query: &FormData) -> Option<ActionForm> {
         "delete-namespace" => {
             let recursive = Input::new("recursive", "Delete the namespaces below too", Flag).rare();
             form("Delete a namespace", "sys/namespaces/", "Delete", vec![path(), recursive])
-                .about(
-                    "Deletes its secrets, auth methods, policies and users, and revokes its tokens and leases. Only a history or a backup \
-                     brings the data back.",
-                )
                 .done("The namespace {path} is being deleted.")
                 .deletes(name)
                 .quiet()

@@ -77,7 +77,8 @@ pub fn find(id: &str) -> Option<ActionForm> {
             ],
         )
         .about("Disconnects the secondary immediately. The secondary keeps its data but receives no updates.")
-        .danger(),
+        .danger()
+        .with_dry_run(),
         "activate-secondary" => {
             let mut inputs = to_primary();
             inputs.push(Input::new("skip_snapshot", "Don't save a snapshot of the current data", Flag).rare());
@@ -114,9 +115,15 @@ pub fn find(id: &str) -> Option<ActionForm> {
                 .with_dry_run()
         }
         "promote" => {
-            form(["Promote this {kind} secondary", "This site is the {kind} primary now."], "secondary/promote", "Promote", vec![address()])
-                .danger()
-                .with_dry_run()
+            let force = Input::new("force", "Force", Flag).rare().help("Promotes although writes may be lost. The preview names them.");
+            form(
+                ["Promote this {kind} secondary", "This site is the {kind} primary now."],
+                "secondary/promote",
+                "Promote",
+                vec![address(), force],
+            )
+            .danger()
+            .with_dry_run()
         }
         "disable-primary" => {
             form(["Disable {kind} replication", "This site has left {kind} replication."], "primary/disable", "Disable", Vec::new())
@@ -156,6 +163,9 @@ pub async fn complete(id: &str, mut form: ActionForm, ctx: &PageContext<'_>) -> 
     let (bare, kind) = id.strip_prefix(DR).map_or((id, ""), |id| (id, "dr"));
     if bare == "promote" {
         form.about = replaced_primary(&ReplicationStatus::of_type(ctx, kind == "dr").await);
+    }
+    if id == "add-secondary" && ctx.is_sent() && ctx.form.text("id") == ReplicationStatus::read(ctx).await.site_name(ctx.cluster()) {
+        "This is the name of the primary itself. Give the secondary another one.".clone_into(&mut form.objection);
     }
     if bare == "switchover" {
         let replication = ReplicationStatus::of_type(ctx, kind == "dr").await;

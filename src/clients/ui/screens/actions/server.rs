@@ -79,7 +79,7 @@ pub fn access(id: &str) -> Option<ActionForm> {
             ],
         ),
         "revoke-prefix" => {
-            let prefix = Input::new("prefix", "Path prefix", Line).in_path();
+            let prefix = Input::new("prefix", "Path prefix", Line).in_path().fixed();
             post(NavSection::Access, "Revoke leases", "sys/leases/revoke-prefix/", "Revoke", ("Leases", "/ui/leases/"), vec![prefix])
                 .at("*prefix")
                 .about("Revokes all leases below this path immediately.")

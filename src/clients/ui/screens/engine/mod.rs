@@ -243,6 +243,7 @@ impl EnginePath<'_> {
         let title = imperative(route.help);
         let act = ActionForm {
             outcome: String::new(),
+            objection: String::new(),
             title: title.clone(),
             about: captures.last().map(|(_, name)| format!("This applies to {name}.")).unwrap_or_default(),
             done: String::new(),

@@ -6,9 +6,11 @@ mod factors;
 mod groups;
 pub mod oidc;
 
+use std::collections::BTreeSet;
+
 use futures::future::join_all;
 use maud::{Html, html};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 pub use self::factors::show as factors;
 use super::{access, go};
@@ -56,13 +58,15 @@ impl IdentityList {
         format!("identity/{}/id/{id}", self.kind)
     }
 
-    /// Looks up the id of an object by its name.
+    /// Looks up the id of an object by its name. An entity is also found by the name with which its user signs in.
     async fn called(&self, ctx: &PageContext<'_>, name: &str) -> Result<String, ApiError> {
-        let entries = ctx.data(&format!("identity/{}/name/{}", self.kind, name.trim())).await.map_err(|error| match error.status {
-            404 => ApiError::because(format!("no {} has the name {}", self.kind, name.trim())),
-            _ => error,
-        })?;
-        Ok(text(&entries, "id").to_owned())
+        let name = name.trim();
+        match ctx.data(&format!("identity/{}/name/{name}", self.kind)).await {
+            Ok(object) => Ok(text(&object, "id").to_owned()),
+            Err(error) if error.status == 404 && self.kind == ENTITIES.kind => entity_of_alias(ctx, name).await,
+            Err(error) if error.status == 404 => Err(ApiError::because(format!("no {} has the name {name}", self.kind))),
+            Err(error) => Err(error),
+        }
     }
 
     /// Returns links to the objects with these `ids`. Labels are names, as far as the user may read them.
@@ -183,5 +187,19 @@ fn facts(data: &Map<String, Value>, links: &[&str]) -> Html {
         section.card { dl.facts {
             @for name in links { @if let Some(value) = data.get(*name) { div { dt { (crate::input::label(name)) } dd { (parts::value(name, value)) } } } }
         } }
+    }
+}
+
+async fn entity_of_alias(ctx: &PageContext<'_>, name: &str) -> Result<String, ApiError> {
+    let methods = Value::Object(ctx.data("sys/internal/ui/mounts").await?);
+    let mut ids = BTreeSet::new();
+    for accessor in methods["auth"].as_object().into_iter().flatten().filter_map(|(_, method)| method["accessor"].as_str()) {
+        let lookup = ApiCall::write("identity/lookup/entity", json!({ "alias_name": name, "alias_mount_accessor": accessor }));
+        ids.extend(ctx.call_api(&lookup).await?["data"]["id"].as_str().map(str::to_owned));
+    }
+    match (ids.pop_first(), ids.is_empty()) {
+        (Some(id), true) => Ok(id),
+        (Some(_), false) => Err(ApiError::because(format!("several users sign in as {name}: enter the name of the entity"))),
+        (None, _) => Err(ApiError::because(format!("no entity or user has the name {name}. A user gets an entity at the first sign-in"))),
     }
 }

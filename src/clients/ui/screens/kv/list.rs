@@ -50,7 +50,9 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
         return Ok(ScreenOutcome::Part(rows));
     }
     let new = kv.api("data", &format!("{path}x"));
-    let rights = ctx.rights(&[&new, HISTORY]).await;
+    let any_secret = kv.api("metadata", &format!("{path}x"));
+    let rights = ctx.rights(&[&new, &any_secret, HISTORY]).await;
+    let may_create = rights.may_write(&new) || may_create_some(ctx, &kv.api("data", path)).await;
     let is_empty = names.is_empty();
     let body = html! {
         (search(prefix))
@@ -58,16 +60,28 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
             (parts::notice(parts::StatusStyle::Busy, html! { "You don't have permission to list this folder. It shows paths from your policies. To open another path, enter it on the page of all engines." }))
         }
         @if is_empty && prefix.is_empty() && !is_guessed {
-            (parts::empty("No secrets here yet", "A secret is a set of names with values, at a path.", rights.may_write(&new).then(|| parts::main_button(&kv.at(path, "new"), "Create the first one"))))
+            (parts::empty("No secrets here yet", "A secret is a set of names with values, at a path.", may_create.then(|| parts::main_button(&kv.at(path, "new"), "Create the first one"))))
         } @else if is_empty {
             p.faint { @if prefix.is_empty() { "You don't have permission to open any of them." } @else { "No name begins with " code { (prefix) } "." } }
         } @else {
             ul.names.rows data-rows { (rows) }
         }
     };
-    let actions =
-        html! { (kv.history(&rights, path)) @if rights.may_write(&new) { (parts::main_button(&kv.at(path, "new"), "Create a secret")) } };
+    let actions = html! {
+        (kv.history(&rights, path))
+        @if !path.is_empty() && !is_empty && !is_guessed && rights.may("delete", &any_secret) { (parts::danger_button(&kv.at(path, "delete"), "Delete the folder")) }
+        @if may_create { (parts::main_button(&kv.at(path, "new"), "Create a secret")) }
+    };
     Ok(kv.screen(path, body).actions(actions).call(call).into())
+}
+
+/// Reports whether a rule for only some names, such as `team/app-*`, allows a write below `folder`.
+async fn may_create_some(ctx: &PageContext<'_>, folder: &str) -> bool {
+    let Ok(rules) = PolicyPaths::read(ctx).await else { return false };
+    let examples =
+        Vec::from_iter(rules.all().filter(|rule| rule.starts_with(folder)).take(NAMES).map(|rule| rule.replace(['*', '+'], "x")));
+    let rights = ctx.rights(&Vec::from_iter(examples.iter().map(String::as_str))).await;
+    examples.iter().any(|example| rights.may("create", example))
 }
 
 /// Renders the search field: filters this folder by prefix, or searches all folders below.

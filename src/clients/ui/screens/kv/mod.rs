@@ -4,6 +4,7 @@ mod edit;
 mod find;
 mod list;
 mod remove;
+mod remove_folder;
 mod search;
 mod secret;
 mod versions;
@@ -82,6 +83,7 @@ pub async fn show(ctx: &PageContext<'_>, mount: Mount, path: &str) -> Result<Scr
     if path.is_empty() || path.ends_with('/') {
         return match () {
             () if is("new") => edit::new(ctx, &kv, path).await,
+            () if is("delete") && !path.is_empty() => remove_folder::show(ctx, &kv, path).await,
             () if is("below") => find::show(ctx, &kv, path).await,
             () => list::show(ctx, &kv, path).await,
         };

@@ -8,6 +8,9 @@ use crate::call::ApiCall;
 use crate::conflict;
 use crate::page_context::{PageContext, ScreenError, ScreenOutcome};
 use crate::parts::{self, StatusStyle};
+use coffer_types::condition::Condition;
+
+const METADATA_TAG: &str = "~metadata-tag";
 
 /// Shows the options, and deletes the secret.
 ///
@@ -24,8 +27,7 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
         } else {
             (ApiCall::delete(&data), kv.mount.at(path), "The newest version is deleted. You can restore it.".to_owned())
         };
-        // The tag is that of the data.
-        let condition = conflict::condition(&ctx.form).filter(|_| call.path == data);
+        let condition = if call.path == data { conflict::condition(&ctx.form) } else { Condition::of_match(ctx.form.text(METADATA_TAG)) };
         match ctx.call_api(&call.only_if(condition)).await {
             Ok(_) => return Ok(ScreenOutcome::Redirect { to, message, cookies: Vec::new() }),
             Err(api_error) if api_error.is_conflict() => {
@@ -35,16 +37,14 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
         }
     }
     let (rights, present) = (ctx.rights(&[&data, &metadata]).await, ctx.tagged(&ApiCall::read(&data)).await);
+    let metadata_tag =
+        Some(ctx.tagged(&ApiCall::read(&metadata)).await).filter(|read| kv.is_versioned && read.data.is_ok()).map(|read| read.tag);
     let number = present.data.as_ref().ok().and_then(|data| data.get("metadata")?["version"].as_u64());
     let newest = number.map_or_else(|| "The newest version".to_owned(), |number| format!("The newest version, {number}"));
+    let effects = ctx.removal_effects(&metadata).await.join(" ");
     let choices = [
         ("newest", newest.as_str(), "You can restore it.", rights.may("delete", &data)),
-        (
-            "all",
-            "The secret with all its versions",
-            "Deletes all versions permanently, unless the cluster keeps a history.",
-            rights.may("delete", &metadata),
-        ),
+        ("all", "The secret with all its versions", effects.as_str(), rights.may("delete", &metadata)),
     ];
     let first = choices.iter().position(|choice| choice.3);
     let body = html! {
@@ -52,6 +52,7 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
             @if let Some(error) = &error { (parts::notice(StatusStyle::Bad, html! { (error) })) }
             form method="post" {
                 (present.field(ctx, true))
+                @if let Some(tag) = &metadata_tag { input type="hidden" name=(METADATA_TAG) value=(tag); }
                 @if kv.is_versioned {
                     fieldset.choices {
                         legend { "What do you want to delete?" }
@@ -59,7 +60,7 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
                             @if *may { label { input type="radio" name="what" value=(value) checked[Some(at) == first]; span { strong { (text) } " " span.faint { (help) } } } }
                         }
                     }
-                } @else { p.lead { "The engine stores no older versions. This cannot be undone, unless the cluster keeps a history." } }
+                } @else { p.lead { "The engine stores no older versions. " (effects) } }
                 div.actions { button.button.danger type="submit" { "Delete" } a.button href=(kv.mount.at(path)) { "Cancel" } }
             }
         }

@@ -9,6 +9,7 @@ use crate::conflict;
 use crate::page_context::{PageContext, ScreenError, ScreenOutcome, data_of};
 use crate::parts::{self, StatusStyle};
 use crate::screens::history::HISTORY;
+use crate::screens::permissions;
 
 /// Version of a secret.
 #[derive(Default)]
@@ -78,7 +79,7 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
     }
     let [data_path, delete_path, metadata_path, undelete_path] =
         ["data", "delete", "metadata", "undelete"].map(|section| kv.api(section, path));
-    let rights = ctx.rights(&[&data_path, &delete_path, &metadata_path, &undelete_path, HISTORY]).await;
+    let rights = ctx.rights(&[&data_path, &delete_path, &metadata_path, &undelete_path, HISTORY, permissions::WHO_CAN]).await;
     let present = ctx.tagged(&call).await;
     let version = match Version::of(kv, present.data.clone()) {
         // A policy can allow writing but not reading.
@@ -120,6 +121,7 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
     };
     let actions = html! {
         (kv.history(&rights, path))
+        @if rights.may_write(permissions::WHO_CAN) { (permissions::readers_button(&data_path)) }
         @if rights.may_write(&data_path) {
             @if is_old && version.data.is_some() {
                 form method="post" { (present.field(ctx, false)) button.button.main type="submit" name="restore" value="yes" { "Restore this version" } }

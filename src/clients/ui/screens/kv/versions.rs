@@ -174,6 +174,7 @@ pub async fn metadata(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<Scre
     };
     let act = ActionForm {
         outcome: String::new(),
+        objection: String::new(),
         done: "The metadata is saved.".to_owned(),
         title: "Metadata".to_owned(),
         about: String::new(),

@@ -5,6 +5,8 @@
 mod caller;
 mod who_can;
 
+pub use who_can::WHO_CAN;
+
 use maud::{Html, html};
 
 use self::caller::Caller;
@@ -127,4 +129,9 @@ fn verdict(name: &str, operation: &str, path: &str, decision: &PolicyDecision) -
 /// Renders a button that opens the test for a caller.
 pub fn button(of: &str, name: &str) -> Html {
     parts::button(&url(ADDRESS, &[(TEST, "yes"), ("of", of), ("name", name)]), "Test permissions")
+}
+
+/// Renders the button that lists who may read `path`.
+pub fn readers_button(path: &str) -> Html {
+    parts::button(&url(ADDRESS, &[(TEST, "yes"), ("path", path), ("operation", "read")]), "Who can read this?")
 }

@@ -8,7 +8,7 @@ use crate::call::ApiCall;
 use crate::page_context::{PageContext, texts};
 use crate::parts;
 
-const WHO_CAN: &str = "sys/policies/who-can";
+pub const WHO_CAN: &str = "sys/policies/who-can";
 
 /// Renders nothing for a user without the permission.
 pub(super) async fn section(ctx: &PageContext<'_>, operation: &str, path: &str) -> Html {

@@ -6,8 +6,11 @@ use maud::{Html, html};
 use serde_json::{Value, json};
 
 use super::ReplicationStatus;
+use crate::advice::{self, in_form_words};
 use crate::browser::url;
 use crate::call::{ApiCall, ApiError};
+use crate::conflict;
+use crate::input::{self, Input, InputKind};
 use crate::page_context::{NavSection, PageContext, Screen, ScreenError, ScreenOutcome, texts};
 use crate::parts::{self, StatusStyle};
 use crate::screens::mounts;
@@ -16,6 +19,9 @@ use crate::screens::mounts;
 pub const ADDRESS: &str = "/ui/replication/filter";
 const API: &str = "sys/replication/performance/primary/paths-filter/";
 
+const CONFIRMED: &str = "~sure";
+/// Start of the warning about a path that names nothing.
+const MISSING_PATH: &str = "there is no mount or namespace";
 /// Modes of the API, with their labels. Empty: no filter.
 const MODES: [(&str, &str); 3] = [("", "Everything"), ("allow", "Only these"), ("deny", "Everything except these")];
 
@@ -49,37 +55,82 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         return Err(ScreenError::NotFound);
     }
     let path = format!("{API}{id}");
-    let stored = match replication.filter_of(id) {
-        Some(_) if !ctx.is_sent() => ctx.call_api(&ApiCall::read(path.clone())).await?["data"].clone(),
-        _ => Value::Null,
-    };
+    let present = ctx.tagged(&ApiCall::read(&path)).await;
+    let stored = Value::Object(present.data.clone().unwrap_or_default());
     let (mode, paths) = match ctx.is_sent() {
         true => (ctx.form.text("mode").to_owned(), selected(ctx)),
         false => (stored["mode"].as_str().unwrap_or_default().to_owned(), texts(&stored["paths"]).into_iter().collect()),
     };
-    let call = if mode.is_empty() { ApiCall::delete(path) } else { ApiCall::write(path, json!({ "mode": mode, "paths": paths })) };
-    let mut error = String::new();
+    let mut call = if mode.is_empty() { ApiCall::delete(path) } else { ApiCall::write(path, json!({ "mode": mode, "paths": paths })) };
+    call.data.extend((!mode.is_empty() && ctx.form.text("force") == "yes").then(|| ("force".to_owned(), true.into())));
+    let (mut error, mut has_conflict) = (String::new(), false);
     if ctx.is_sent() {
-        // An empty selection removes all data from the secondary, or changes nothing.
-        if !mode.is_empty() && paths.is_empty() {
-            "Select at least one mount or namespace.".clone_into(&mut error);
-        } else if mode.is_empty() && replication.filter_of(id).is_none() {
-            "Nothing was changed: the secondary gets everything already. To filter, choose another mode.".clone_into(&mut error);
-        } else {
-            match ctx.call_api(&call).await {
-                Ok(response) => {
-                    let message = [format!("The paths filter of {id} is changed.")].into_iter().chain(texts(&response["warnings"]));
-                    let message = message.collect::<Vec<_>>().join(" ");
-                    return Ok(ScreenOutcome::Redirect { to: "/ui/replication".to_owned(), message, cookies: Vec::new() });
-                }
-                Err(api_error) => error = api_error.text(),
+        let sent = match (mode.is_empty(), replication.filter_of(id)) {
+            (false, _) if paths.is_empty() => Err(ApiError::because("Select at least one mount or namespace.")),
+            (true, None) => {
+                Err(ApiError::because("Nothing was changed: the secondary gets everything already. To filter, choose another mode."))
             }
+            _ if ctx.form.has(CONFIRMED) => save(ctx, id, call.clone()).await,
+            _ => preview(ctx, id, call.clone()).await,
+        };
+        match sent {
+            Ok(outcome) => return Ok(outcome),
+            Err(api_error) if api_error.is_conflict() => has_conflict = true,
+            Err(api_error) => error = in_form_words(&api_error.text(), &switches()),
         }
     }
-    let known = known_paths(ctx).await?;
-    let mut screen = Screen::new(NavSection::Sites, format!("Paths filter: {id}"), form(id, &mode, &paths, &known, &error));
-    screen.status = if error.is_empty() { 200 } else { 422 };
-    Ok(screen.breadcrumb("Replication", "/ui/replication").call(call).into())
+    let above = html! {
+        @if !error.is_empty() { (parts::notice(StatusStyle::Bad, html! { (error) })) }
+        @if has_conflict { (present.notice(parts::value("filter", &stored))) }
+        (present.field(ctx, has_conflict))
+    };
+    let below = html! {
+        @for input in switches().iter().filter(|input| error.contains(&*input.label) || ctx.form.text(&input.name) == "yes") {
+            (input::show(input, Some(&ctx.form)))
+        }
+    };
+    let mut screen = screen(id, form(id, &mode, &paths, &known_paths(ctx).await?, [above, below]));
+    screen.status = if error.is_empty() && !has_conflict { 200 } else { 422 };
+    Ok(screen.call(call).into())
+}
+
+fn screen(id: &str, body: Html) -> Screen {
+    Screen::new(NavSection::Sites, format!("Paths filter: {id}"), body).breadcrumb("Replication", "/ui/replication")
+}
+
+/// Returns the switches that an error can ask for.
+fn switches() -> [Input; 2] {
+    [Input::new("force", "Force", InputKind::Flag), Input::new("later", "These paths will be created later", InputKind::Flag)]
+}
+
+async fn preview(ctx: &PageContext<'_>, id: &str, mut call: ApiCall) -> Result<ScreenOutcome, ApiError> {
+    call.data.insert("dry_run".to_owned(), true.into());
+    let mut effects = texts(&ctx.call_api(&call).await?["warnings"]);
+    effects.retain(|text| !text.starts_with("Nothing was changed"));
+    if let Some(missing) = effects.iter().find(|text| text.starts_with(MISSING_PATH)).filter(|_| ctx.form.text("later") != "yes") {
+        return Err(ApiError::because(format!("Nothing was changed: {missing}. Correct the path, or set later=true.")));
+    }
+    let body = html! {
+        section.card.form {
+            (parts::notice(StatusStyle::Busy, html! {
+                strong { "Preview of the changes" }
+                @if effects.is_empty() { p { "The secondary keeps the data that it has now." } }
+                ul { @for effect in &effects { li { (effect) } } }
+            }))
+            form method="post" action=(url(ADDRESS, &[("id", id)])) {
+                @for (name, value) in ctx.form.iter() { input type="hidden" name=(name) value=(value); }
+                input type="hidden" name=(CONFIRMED) value="yes";
+                div.actions { button.button.danger type="submit" { "Save" } a.button href="/ui/replication" { "Cancel" } }
+            }
+        }
+    };
+    Ok(screen(id, body).into())
+}
+
+async fn save(ctx: &PageContext<'_>, id: &str, call: ApiCall) -> Result<ScreenOutcome, ApiError> {
+    let response = ctx.call_api(&call.only_if(conflict::condition(&ctx.form))).await?;
+    let message = advice::message(format!("The paths filter of {id} is changed."), texts(&response["warnings"]));
+    Ok(ScreenOutcome::Redirect { to: "/ui/replication".to_owned(), message, cookies: Vec::new() })
 }
 
 /// Returns the submitted paths.
@@ -88,13 +139,13 @@ fn selected(ctx: &PageContext<'_>) -> BTreeSet<String> {
     ctx.form.all("path").chain(others).map(str::to_owned).collect()
 }
 
-fn form(id: &str, mode: &str, paths: &BTreeSet<String>, known: &BTreeSet<String>, error: &str) -> Html {
+fn form(id: &str, mode: &str, paths: &BTreeSet<String>, known: &BTreeSet<String>, [above, below]: [Html; 2]) -> Html {
     let others: Vec<&str> = paths.difference(known).map(String::as_str).collect();
     html! {
         section.card.form {
             p.lead { "Data that the secondary no longer gets is deleted there. Settings of the site, identities and policies of the root namespace are always replicated." }
-            @if !error.is_empty() { (parts::notice(StatusStyle::Bad, html! { (error) })) }
             form method="post" action=(url(ADDRESS, &[("id", id)])) {
+                (above)
                 div.field {
                     label for="mode" { "The secondary gets" }
                     select id="mode" name="mode" { @for (value, text) in MODES { option value=(value) selected[value == mode] { (text) } } }
@@ -112,7 +163,8 @@ fn form(id: &str, mode: &str, paths: &BTreeSet<String>, known: &BTreeSet<String>
                         p.help id="others-help" { "For example team/dev/ or team/kv/, also before they exist." }
                     }
                 }
-                div.actions { button.button.main type="submit" { "Save" } a.button href="/ui/replication" { "Cancel" } }
+                (below)
+                div.actions { button.button.main type="submit" { "Preview changes" } a.button href="/ui/replication" { "Cancel" } }
             }
         }
     }

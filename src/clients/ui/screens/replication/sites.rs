@@ -10,6 +10,7 @@ use crate::call::ApiCall;
 use crate::page_context::{NavSection, PageContext, PathCapabilities, Screen, ScreenError, ScreenOutcome};
 use crate::parts::{self, StatusStyle};
 use crate::screens::health;
+use crate::screens::schedules;
 
 pub const ADDRESS: &str = "/ui/replication/sites";
 pub const CONFIG: &str = "sys/replication/config";
@@ -32,12 +33,16 @@ async fn draw(ctx: &PageContext<'_>, report: &Report) -> Html {
     let set = &report.set;
     let new_schedule = format!("{SCHEDULES}new");
     let rights = ctx.rights(&[SWITCHOVER, DR_SWITCHOVER, CONFIG, TOPOLOGY, &new_schedule]).await;
-    let candidate = if set.primary().is_none() && rights.may("read", TOPOLOGY) { best_candidate(ctx).await } else { None };
+    let candidate = if set.primary().is_none() && !set.is_observer_revoked() && rights.may("read", TOPOLOGY) {
+        best_candidate(ctx).await
+    } else {
+        None
+    };
     html! {
         (health::headline(report))
         (map::draw(set, &|site| html! {
             (switchover(set, site, &rights))
-            @if candidate.as_ref() == Some(&site.id) { (parts::badge(StatusStyle::Busy, "best candidate for a promotion")) }
+            @if candidate.as_ref() == Some(&site.id) { (promotion(set, site)) }
         }))
         (health::findings("Other problems", report.problems().skip(1)))
         div.columns {
@@ -50,6 +55,18 @@ async fn draw(ctx: &PageContext<'_>, report: &Report) -> Html {
 async fn best_candidate(ctx: &PageContext<'_>) -> Option<String> {
     let sets = ctx.data(TOPOLOGY).await.ok()?;
     ["performance", "dr"].iter().find_map(|kind| sets.get(*kind)?["best_candidate"].as_str()).map(str::to_owned)
+}
+
+/// A site promotes itself, so the button leads to its own page.
+fn promotion(set: &Set, site: &Site) -> Html {
+    let origin = if site.id == set.observer { "" } else { site.api_address.trim_end_matches('/') };
+    let form = if site.copy_of.is_some() { "dr-promote" } else { "promote" };
+    html! {
+        (parts::badge(StatusStyle::Busy, "best candidate for a promotion"))
+        @if site.id == set.observer || origin.starts_with("http") {
+            (parts::danger_button(&format!("{origin}/ui/do/{form}"), &format!("Promote {}", site.id)))
+        }
+    }
 }
 
 /// Renders the button that makes `site` the primary, if a switchover from here can do that.
@@ -98,7 +115,7 @@ fn backups_card(set: &Set, may_schedule: bool) -> Html {
                 None => "That site has verified none yet.",
             }
         } }
-        @if may_schedule { div.actions { (parts::button("/ui/do/schedule-snapshots", "Schedule snapshots")) } }
+        @if may_schedule { div.actions { (parts::button("/ui/do/schedule-snapshots", "Schedule snapshots")) (parts::button(schedules::ADDRESS, "All schedules")) } }
     };
     parts::card("Automated snapshots", content)
 }

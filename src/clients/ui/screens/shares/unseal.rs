@@ -82,6 +82,10 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
     let body = html! {
         section.card.form {
             p.lead { "A sealed node cannot decrypt its data. Each person can submit a key share from their own computer." @if !peers.is_empty() { " Each share is sent to all nodes of the cluster." } }
+            @if ctx.node.is_secondary() {
+                (parts::notice(StatusStyle::Busy, html! { "This site is a secondary, so it needs the key shares of its primary. Those that it had before its activation no longer work." }))
+            }
+            @if let Some(created) = seal["keys_created"].as_str() { p.help { "The shares that it accepts were created at " (parts::moment(created)) "." } }
             @if !errors.is_empty() { (parts::notice(StatusStyle::Bad, html! { ul { @for error in &errors { li { (error) } } } })) }
             form method="post" action="/ui/unseal" {
                 (input::show(&Input::new("key", "Unseal key portion", InputKind::Secret).required(), None))

@@ -34,7 +34,7 @@ const OIDC: &str = "oidc";
 /// # Errors
 /// Never.
 pub async fn ask(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
-    if ReplicationStatus::read(ctx).await.is_filling() {
+    if ReplicationStatus::read(ctx).await.is_filling() || is_dr_secondary(ctx).await {
         return Ok(go("/ui/replication"));
     }
     let to = if ctx.is_sent() || ctx.path.is_empty() { "" } else { &ctx.request.uri };
@@ -46,6 +46,9 @@ pub async fn ask(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
 /// # Errors
 /// If the API is unavailable.
 pub async fn show(ctx: &PageContext<'_>, rest: &str) -> Result<ScreenOutcome, ScreenError> {
+    if is_dr_secondary(ctx).await {
+        return Ok(go("/ui/replication"));
+    }
     if rest == "code" {
         return Ok(second_factor::show(ctx).await);
     }
@@ -105,6 +108,11 @@ async fn form(ctx: &PageContext<'_>, method_name: Option<&str>, to: &str, error:
         screen.status = 403;
     }
     screen
+}
+
+/// A DR secondary has no logins. Its status has the way to a promotion.
+async fn is_dr_secondary(ctx: &PageContext<'_>) -> bool {
+    ctx.node.is_secondary() && ReplicationStatus::of_type(ctx, true).await.is_secondary()
 }
 
 fn title(ctx: &PageContext<'_>) -> String {

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use super::list::label_of;
 use super::offers::lists_of;
 use super::{TaskScreen, Values, facts, outcome, template};
+use crate::advice;
 use crate::browser::{FormData, url};
 use crate::call::{ApiCall, ApiError};
 use crate::conflict;
@@ -166,7 +167,7 @@ impl TaskScreen<'_> {
             let call = self.call(task_call, data, &result.values);
             let call = call.ok_or_else(|| ApiError::because("a value is missing, or not valid in a path"))?;
             let call = call.hiding(secret.clone()).only_if(self.condition(task, task_call));
-            let response = match self.ctx.call_api(&call).await {
+            let response = match self.ctx.submit(&call).await {
                 Ok(response) => response,
                 Err(error) if error.is_conflict() && task_call.keeps_existing => {
                     result.warnings.push(format!("{} already exists, and is unchanged.", call.path));
@@ -227,7 +228,12 @@ impl TaskScreen<'_> {
                 }
             }
         }
-        let body = self.body(task, &inputs, &form, &errors, false);
+        let removal = task.calls.iter().find(|call| task.is_danger && call.operation == Operation::Delete);
+        let preview = match removal.and_then(|call| self.call(call, &Values::new(), &self.known())) {
+            Some(call) => self.ctx.removal_preview(&call.path).await,
+            None => html! {},
+        };
+        let body = html! { (preview) (self.body(task, &inputs, &form, &errors, false)) };
         let mut screen = self.breadcrumbs(Screen::new(self.area(), title, body)).breadcrumb(self.mount.name(), self.home_of(task));
         screen.status = if errors.is_empty() { 200 } else { 422 };
         screen.into()
@@ -276,7 +282,7 @@ impl TaskScreen<'_> {
         if task.results.is_empty() {
             let object = subject.as_ref().map(|(list, label)| (*list, label.as_str()));
             let sentence = outcome::sentence(self.mount.name(), task, object);
-            let message = [sentence].into_iter().chain(result.warnings).collect::<Vec<_>>().join(" ");
+            let message = advice::message(sentence, result.warnings);
             return ScreenOutcome::Redirect { to: home, message, cookies: Vec::new() };
         }
         let fields = task.results.iter().map(|(field, _)| field.strip_prefix("base64:").unwrap_or(field));
