@@ -180,8 +180,10 @@ impl Authority {
         let block = pem::first_block(public_key.as_bytes()).ok();
         let public_key =
             block.and_then(|block| SubjectPublicKeyInfo::from_der(&block.der).ok()).ok_or(AuthorityError::Invalid("public key"))?;
-        // Some clients apply name constraints to a common name that looks like a host.
-        let mut params = params("Coffer node", now, now.plus(NODE_LIFE).min(self.not_after))?;
+        let mut params = params("", now, now.plus(NODE_LIFE).min(self.not_after))?;
+        // Without a DNS name in the certificate, GnuTLS applies name constraints to any common name.
+        params.distinguished_name.remove(DnType::CommonName);
+        params.distinguished_name.push(DnType::OrganizationName, "Coffer node");
         params.subject_alt_names = vec![host_name(host)?];
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -273,6 +275,7 @@ pub struct NodeCertificate {
     pub public_key: String,
     /// Time of the expiration.
     pub not_after: Timestamp,
+    has_common_name: bool,
 }
 
 impl NodeCertificate {
@@ -283,13 +286,14 @@ impl NodeCertificate {
     pub fn parse(chain: &str) -> Result<Self, AuthorityError> {
         inspect(chain, |parsed| {
             let host = hosts_of(parsed).into_iter().next().ok_or(AuthorityError::Invalid("certificate's host"))?;
-            Ok(Self { host, public_key: pem::encode("PUBLIC KEY", parsed.public_key().raw), not_after: not_after(parsed) })
+            let has_common_name = parsed.subject().iter_common_name().next().is_some();
+            Ok(Self { host, public_key: pem::encode("PUBLIC KEY", parsed.public_key().raw), not_after: not_after(parsed), has_common_name })
         })
     }
 
     /// Reports whether the certificate should be renewed.
     pub fn needs_renewal(&self, now: Timestamp) -> bool {
-        self.not_after.since(now) < RENEWAL_MARGIN
+        self.not_after.since(now) < RENEWAL_MARGIN || self.has_common_name
     }
 }
 
