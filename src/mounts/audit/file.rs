@@ -11,6 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::queue::{Sink, queued};
+use super::rotation::Rotation;
 use super::writeback::SyncingWriter;
 use super::{AuditDevice, AuditDeviceKind, AuditError};
 
@@ -22,7 +23,7 @@ const MODE_DEFAULT: u32 = 0o600;
 const NON_BLOCKING: i32 = nix::fcntl::OFlag::O_NONBLOCK.bits();
 
 enum FileTarget {
-    File { path: PathBuf, mode: u32 },
+    File { path: PathBuf, mode: u32, rotation: Option<Rotation> },
     Stdout,
     Discard,
 }
@@ -45,7 +46,7 @@ fn open(options: &BTreeMap<String, String>) -> Result<Arc<dyn AuditDevice>, Audi
         "/dev/null" => FileTarget::Discard,
         word if word.eq_ignore_ascii_case("stdout") => FileTarget::Stdout,
         word if word.eq_ignore_ascii_case("discard") => FileTarget::Discard,
-        path => FileTarget::File { path: path.into(), mode: mode(options)? },
+        path => FileTarget::File { path: path.into(), mode: mode(options)?, rotation: Rotation::parse(options)? },
     };
     let writer = target.open()?;
     queued("audit-file", FileSink { target, writer, is_torn: false })
@@ -66,7 +67,7 @@ impl FileTarget {
         match self {
             Self::Stdout => Ok(Box::new(io::stdout())),
             Self::Discard => Ok(Box::new(io::sink())),
-            Self::File { path, mode } => {
+            Self::File { path, mode, rotation } => {
                 let create_mode = if *mode == 0 { MODE_DEFAULT } else { *mode };
                 let mut options = OpenOptions::new();
                 options.append(true);
@@ -77,10 +78,28 @@ impl FileTarget {
                 if *mode != 0 {
                     file.set_permissions(std::fs::Permissions::from_mode(*mode)).map_err(to_error)?;
                 }
+                if let Some(rotation) = rotation {
+                    rotation.allocate(&file, path);
+                }
                 let file = Arc::new(file);
                 Ok(Box::new(SyncingWriter::new(file.clone(), move || file.sync_data()).map_err(to_error)?))
             }
         }
+    }
+}
+
+impl FileSink {
+    /// Begins a new file if `bytes` don't fit into the current one.
+    fn rotate_before(&mut self, bytes: usize) -> Result<(), AuditError> {
+        let FileTarget::File { path, rotation: Some(rotation), .. } = &self.target else { return Ok(()) };
+        let size = std::fs::metadata(path).map(|metadata| metadata.len());
+        if size.as_ref().is_ok_and(|size| *size == 0 || size + bytes as u64 <= rotation.bytes) {
+            return Ok(());
+        }
+        if size.is_ok() {
+            rotation.shift(path).map_err(|error| AuditError::Write(error.to_string()))?;
+        }
+        self.reopen()
     }
 }
 
@@ -92,6 +111,7 @@ impl Sink for FileSink {
             bytes.push(b'\n');
         }
         lines.iter().for_each(|line| bytes.extend_from_slice(line));
+        self.rotate_before(bytes.len())?;
         let mut left = &bytes[..];
         while !left.is_empty() {
             match self.writer.write(left) {

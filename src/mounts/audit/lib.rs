@@ -19,6 +19,7 @@ mod metrics;
 mod queue;
 mod record_cache;
 mod retry_open;
+mod rotation;
 mod selection;
 mod socket;
 mod syslog;

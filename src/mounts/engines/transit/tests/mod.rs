@@ -31,7 +31,8 @@ async fn reads_have_all_versions_and_a_write_names_the_way_to_them() {
         write(&mut harness, "keys/k/config", json!({ "min_decryption_version": latest })).await;
     }
     for (min_version, is_incomplete) in [(11, false), (1, true)] {
-        let written = harness.call(Update, "keys/k/config", json!({ "min_decryption_version": min_version })).await.unwrap();
+        let written =
+            harness.call(coffer_sdk::Operation::Update, "keys/k/config", json!({ "min_decryption_version": min_version })).await.unwrap();
         assert_eq!(written.warnings.concat().contains("A read of keys/k returns all"), is_incomplete);
         for path in ["keys/k", "export/public-key/k"] {
             assert_eq!(harness.data(Read, path, json!({})).await["keys"].as_object().unwrap().len(), 1011 - min_version);
