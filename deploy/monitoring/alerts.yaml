@@ -130,12 +130,26 @@ groups:
           summary: "{{ $labels.node }} at {{ $labels.site }} has less than 1 GiB of disk space left, and rejects writes below 128 MiB"
           runbook: docs/runbooks/findings.md#disk_full
       - alert: CofferAuditDeviceFailing
-        expr: max by (set, site, node) (coffer_health_finding{finding="audit_device_failing"}) == 1
+        expr: max by (set, site) (coffer_health_finding{finding="audit_device_failing"}) == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "An audit device of {{ $labels.node }} at {{ $labels.site }} fails. Without a working device, requests are rejected"
+          summary: "An audit device at {{ $labels.site }} fails. Without a working device, requests are rejected"
           runbook: docs/runbooks/findings.md#audit_device_failing
+      - alert: CofferReloadFailed
+        expr: max by (set, site, node) (coffer_health_finding{finding="reload_failed"}) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.node }} at {{ $labels.site }} could not reload its settings, and may not start again"
+          runbook: docs/runbooks/findings.md#reload_failed
+      - alert: CofferNoRecoveryKeys
+        expr: max by (set, site) (coffer_health_finding{finding="no_recovery_keys"}) == 1
+        for: 1h
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.site }} has no recovery keys"
+          runbook: docs/runbooks/findings.md#no_recovery_keys
       - alert: CofferAuditIncomplete
         expr: max by (set, site) (coffer_health_finding{finding="audit_incomplete"}) == 1
         for: 5m

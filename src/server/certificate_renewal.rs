@@ -26,11 +26,12 @@ pub async fn run(core: Arc<Core>, folder: PathBuf, mut listeners: Vec<Arc<TlsIde
     loop {
         let state = node_state.borrow_and_update().clone();
         let check = async {
-            if matches!(state, NodeState::Active | NodeState::Standby { .. })
-                && !listeners.is_empty()
-                && let Err(error) = renew(&core, &own_file, &listeners).await
-            {
-                tracing::error!(file = %own_file.display(), error = format!("{error:#}"), "failed to renew the API certificate, retrying");
+            if matches!(state, NodeState::Active | NodeState::Standby { .. }) && !listeners.is_empty() {
+                let error = renew(&core, &own_file, &listeners).await.err().map(|error| format!("{error:#}"));
+                if let Some(error) = &error {
+                    tracing::error!(file = %own_file.display(), error, "failed to renew the API certificate, retrying");
+                }
+                core.health_reporter().set_renewal_error(error);
             }
             if matches!(state, NodeState::Active)
                 && let Err(error) = core.replication().delete_expired_invitations().await

@@ -209,7 +209,7 @@ async fn run(args: &Args, prepared: &ServerSetup, env: &dyn Fn(&str) -> Option<S
             asked = signals.next() => match asked {
                 SignalAction::Reload => {
                     console::print_line("==> Vault reload triggered");
-                    node.reload(reload_config(args, logs, env).as_ref()).await;
+                    node.reload(reload_config(args, logs, env)).await;
                 }
                 SignalAction::End => break,
             },
@@ -271,28 +271,27 @@ async fn start(args: &Args, config: &Config, dev: Option<&DevMode>) -> anyhow::R
 
 /// Reopens the log file and reads the configuration files again, if there are any. The log level is that of the files, unless a flag sets
 /// it.
-fn reload_config(args: &Args, logs: &Logs, env: &dyn Fn(&str) -> Option<String>) -> Option<Config> {
+fn reload_config(args: &Args, logs: &Logs, env: &dyn Fn(&str) -> Option<String>) -> Result<Option<Config>, config::ConfigError> {
     if let Err(error) = logs.reopen() {
         tracing::error!(%error, "failed to reopen the log file, writing to the old one");
     }
     if args.config.is_empty() {
-        return None;
+        return Ok(None);
     }
     if let Some(path) = args.config.iter().find(|path| config::is_stream(path)) {
         tracing::warn!(file = %path.display(), "the configuration is not reloaded: a pipe or a device can be read only once");
-        return None;
+        return Ok(None);
     }
-    let read = Config::load(&args.config, env);
-    if let Err(error) = &read {
-        tracing::error!(%error, "failed to reload the configuration, keeping the old one");
+    let config = Config::load(&args.config, env)?;
+    if !args.dev {
+        config.check()?;
     }
-    let config = read.ok()?;
     if args.log_level.is_none() {
         let level = config.log.level();
         logs.set_level(level);
         tracing::info!(%level, "log level");
     }
-    Some(config)
+    Ok(Some(config))
 }
 
 /// File with the process id. A regular file is removed on drop.

@@ -228,7 +228,8 @@ impl Node {
     }
 
     /// Reloads certificates, reopens audit files, and applies the settings of `config` that can change, if the configuration could be read.
-    pub async fn reload(&self, config: Option<&Config>) {
+    pub async fn reload(&self, config: Result<Option<Config>, super::config::ConfigError>) {
+        let mut errors = Vec::new();
         for tls in self.tls.iter().flatten() {
             match tls.reload() {
                 Ok(()) => {
@@ -236,14 +237,23 @@ impl Node {
                     warn_if_over(tls);
                 }
                 Err(error) => {
-                    tracing::error!(file = %tls.cert_file().display(), %error, "failed to reload the certificate, keeping the old one")
+                    tracing::error!(file = %tls.cert_file().display(), %error, "failed to reload the certificate, keeping the old one");
+                    errors.push(format!("{}: {error}", tls.cert_file().display()));
                 }
             }
         }
-        if let Some(config) = config {
-            self.core.set_unauthenticated_access(config.unauthenticated_access);
-            self.core.set_lockout_configs(config.user_lockout.settings());
+        match config {
+            Ok(Some(config)) => {
+                self.core.set_unauthenticated_access(config.unauthenticated_access);
+                self.core.set_lockout_configs(config.user_lockout.settings());
+            }
+            Ok(None) => {}
+            Err(error) => {
+                tracing::error!(%error, "failed to reload the configuration, keeping the old one");
+                errors.push(error.to_string());
+            }
         }
+        self.core.health_reporter().set_reload_error((!errors.is_empty()).then(|| errors.join("; ")));
         self.core.reopen_audit().await;
     }
 

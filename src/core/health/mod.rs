@@ -44,12 +44,21 @@ pub struct HealthReporter {
     deps: HealthDeps,
     instance: OnceLock<String>,
     machine: Mutex<Machine>,
+    reload_error: Mutex<Option<String>>,
+    renewal_error: Mutex<Option<String>>,
     latest: Mutex<Option<Arc<Report>>>,
 }
 
 impl HealthReporter {
     pub(crate) fn new(deps: HealthDeps) -> Arc<Self> {
-        let reporter = Arc::new(Self { deps, instance: OnceLock::new(), machine: Mutex::default(), latest: Mutex::default() });
+        let reporter = Arc::new(Self {
+            deps,
+            instance: OnceLock::new(),
+            machine: Mutex::default(),
+            reload_error: Mutex::default(),
+            renewal_error: Mutex::default(),
+            latest: Mutex::default(),
+        });
         for replication in [&reporter.deps.replication, &reporter.deps.dr_replication] {
             replication.set_health_source(Arc::<Self>::downgrade(&reporter));
         }
@@ -61,6 +70,16 @@ impl HealthReporter {
         *self.machine.lock() = machine;
     }
 
+    /// Records the result of this node's last reload.
+    pub fn set_reload_error(&self, error: Option<String>) {
+        *self.reload_error.lock() = error;
+    }
+
+    /// Records the result of the last check of this node's API certificate.
+    pub fn set_renewal_error(&self, error: Option<String>) {
+        *self.renewal_error.lock() = error;
+    }
+
     /// Returns a random id that changes with each start of the process.
     pub fn instance(&self) -> &str {
         self.instance.get_or_init(|| random_uuid(self.deps.ctx.entropy.as_ref()))
@@ -69,7 +88,13 @@ impl HealthReporter {
     /// Returns the report of this node about itself. Works while sealed.
     pub fn process(&self) -> Process {
         let HealthDeps { ctx, seal, audit, .. } = &self.deps;
+        let status = seal.status().ok();
         Process {
+            is_removed: status.as_ref().is_some_and(|status| status.removed_from_cluster),
+            awaits_migration: status.is_some_and(|status| status.migration),
+            lacks_recovery_keys: seal.lacks_shares().unwrap_or(false),
+            reload_error: self.reload_error.lock().clone(),
+            renewal_error: self.renewal_error.lock().clone(),
             release: coffer_types::release().to_owned(),
             instance: self.instance().to_owned(),
             now_ms: ctx.now().0,

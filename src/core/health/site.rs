@@ -2,8 +2,8 @@
 
 use coffer_barrier::Txn;
 use coffer_health::{Expiry, Settings, Site, Work};
+use coffer_sdk::EngineError;
 use coffer_sdk::root_rotation::failing_paths;
-use coffer_sdk::{EngineError, Mount};
 
 use super::{HealthDeps, HealthReporter};
 use crate::base::{keys, portable};
@@ -41,7 +41,7 @@ impl HealthReporter {
             site.settings = Some(self.settings(txn)?);
             site.is_upgrade_unfinished = !ctx.store.role().is_secondary() && !ctx.is_upgraded()?;
             site.work = self.work(txn)?;
-            site.issuers = self.issuers(txn);
+            (site.issuers, site.expiring_tenant_issuers) = self.issuers(txn);
             if ctx.store.dr_role().is_primary() {
                 site.dr_token_expires_ms = txn.get_json(&keys::dr_token_expiry())?;
             }
@@ -84,27 +84,27 @@ impl HealthReporter {
             let paths = failing_paths(&mut txn.storage(&mount.id, mount.scope, kind.local), NAMES_MAX)?;
             rotations.extend(paths.into_iter().map(|path| (mount.id.to_string(), path)));
         }
-        let complete = |(id, path): (String, String)| router.by_id(&id).map(|mounted| complete_path(&mounted.mount) + &path);
+        let complete = |(id, path): (String, String)| router.by_id(&id).map(|mounted| mounted.mount.path.clone() + &path);
         Ok(rotations.into_iter().filter_map(complete).take(NAMES_MAX).collect())
     }
 
     /// Returns the issuers that this site can replace: a secondary leaves those of shared mounts to its primary.
-    fn issuers(&self, txn: &mut Txn) -> Vec<Expiry> {
+    fn issuers(&self, txn: &mut Txn) -> (Vec<Expiry>, usize) {
         let may = self.deps.ctx.store.capabilities();
         let router = self.deps.mounts.cached_router();
-        let mut issuers = Vec::new();
+        let (mut issuers, mut of_tenants) = (Vec::new(), 0);
         for mounted in router.all().filter(|mounted| may.may_write(mounted.mount.scope)) {
             let Some((kind, engine)) = mounted.engine() else { continue };
             let mount = &mounted.mount;
             let Ok(Some(expires)) = engine.engine().issuer_expiry(&mut txn.storage(&mount.id, mount.scope, kind.local)) else { continue };
-            issuers.push(Expiry { name: complete_path(mount), expires_ms: expires.0 });
+            if mount.namespace.is_root() {
+                issuers.push(Expiry { name: mount.path.clone(), expires_ms: expires.0 });
+            } else {
+                of_tenants += usize::from(expires.0 < self.deps.ctx.now().0 + coffer_health::ISSUER_MARGIN_MS);
+            }
         }
         issuers.sort_by_key(|issuer| issuer.expires_ms);
         issuers.truncate(NAMES_MAX);
-        issuers
+        (issuers, of_tenants)
     }
-}
-
-fn complete_path(mount: &Mount) -> String {
-    format!("{}{}", mount.namespace.path, mount.path)
 }

@@ -74,6 +74,8 @@ pub struct Site {
     pub dr_token_expires_ms: Option<u64>,
     /// The default issuers of its PKI mounts.
     pub issuers: Vec<Expiry>,
+    /// The number of default issuers in other namespaces than root that expire within [`ISSUER_MARGIN_MS`].
+    pub expiring_tenant_issuers: usize,
     /// The nodes, sorted by name.
     pub nodes: Vec<Node>,
 }
@@ -252,6 +254,21 @@ pub struct Process {
     pub auto_unseal_error: Option<String>,
     /// The paths of its audit devices that fail.
     pub failing_audit_devices: Vec<String>,
+    /// Whether its cluster has removed it.
+    #[serde(default)]
+    pub is_removed: bool,
+    /// Whether it waits for the keys of a seal migration.
+    #[serde(default)]
+    pub awaits_migration: bool,
+    /// Whether its cluster has auto-unseal without recovery keys.
+    #[serde(default)]
+    pub lacks_recovery_keys: bool,
+    /// Why its last reload has failed.
+    #[serde(default)]
+    pub reload_error: Option<String>,
+    /// Why it can't renew the certificate of its API.
+    #[serde(default)]
+    pub renewal_error: Option<String>,
     /// Whether all of its audit devices have a filter.
     #[serde(default)]
     pub lacks_audit_fallback: bool,
@@ -339,3 +356,6 @@ impl Settings {
         self.durability == "sync-strict"
     }
 }
+
+/// How long before its expiry an issuer is reported.
+pub const ISSUER_MARGIN_MS: u64 = 30 * 24 * 3600 * 1000;

@@ -98,6 +98,10 @@ kinds! {
     DiskFull = "disk_full",
     /// An audit device fails.
     AuditDeviceFailing = "audit_device_failing",
+    /// A node could not load its configuration or certificate again.
+    ReloadFailed = "reload_failed",
+    /// A cluster with auto-unseal has no recovery keys.
+    NoRecoveryKeys = "no_recovery_keys",
     /// Some requests reach no audit device.
     AuditIncomplete = "audit_incomplete",
     /// The configuration of a node has an unknown key.

@@ -131,3 +131,26 @@ fn an_undo_keeps_later_labels_and_makes_room_for_its_job() {
     let jobs = || node.get("sys/jobs?list=true", root).unwrap().1["data"]["keys"].as_array().unwrap().len();
     wait_until("the oldest jobs are deleted", TIMEOUT, || jobs() == 100);
 }
+
+#[test]
+fn an_audit_file_rotates_and_a_failed_reload_is_a_finding() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(folder.path(), "rotating", 1);
+    let file = folder.path().join("audit.log");
+    run(&cluster, &format!("audit enable file file_path={} log_raw=true rotate_bytes=1MiB rotate_max_files=2", file.display()), 0);
+    run(&cluster, "secrets enable kv", 0);
+    (0..12).for_each(|_| drop(cluster.active().put_ok("kv/a", &cluster.root, &json!({ "v": "x".repeat(200_000) }))));
+    let size = |suffix: &str| std::fs::metadata(format!("{}{suffix}", file.display())).ok().map(|metadata| metadata.len() <= 1 << 20);
+    assert_eq!(["", ".1", ".2", ".3"].map(size), [Some(true), Some(true), Some(true), None]);
+
+    for (from, to, code) in [("disable_mlock", "} disable_mlock", 3), ("} disable_mlock", "disable_mlock", 0)] {
+        cluster.nodes[0].configure(from, to);
+        cluster.nodes[0].signal(nix::sys::signal::Signal::SIGHUP);
+        let health = || cluster.active().coffer(&["health"], &[("VAULT_TOKEN", &cluster.root)]);
+        wait_until(
+            "the finding follows the file",
+            TIMEOUT,
+            || matches!(health(), (actual, text) if actual == code && text.contains("could not reload") == (code == 3)),
+        );
+    }
+}

@@ -127,7 +127,9 @@ fn node_row(site: &Site, node: &Node) -> Vec<String> {
     let state = go_text(&json!(node.state));
     let mut row = vec![site.id.clone(), node.name.clone(), if node.is_voter { state } else { format!("{state} (non-voter)") }];
     let Some(process) = &node.process else { return [row, vec![String::new(); 4]].concat() };
-    let expires = process.machine.certificates.iter().map(|certificate| certificate.expires_ms).min();
+    // A node renews its cluster certificate itself, and that one expires sooner.
+    let of_api = process.machine.certificates.iter().filter(|certificate| certificate.name != "cluster");
+    let expires = of_api.map(|certificate| certificate.expires_ms).min();
     let skew = site.clock_skew_ms.unwrap_or(0).saturating_add(node.clock_skew_ms.unwrap_or(0));
     row.extend([
         process.release.clone(),

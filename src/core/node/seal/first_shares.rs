@@ -29,7 +29,7 @@ impl Seal {
         if self.lacks_shares()? { Err(SealError::invalid(NO_SHARES)) } else { Ok(()) }
     }
 
-    pub(super) fn lacks_shares(&self) -> Result<bool, SealError> {
+    pub(crate) fn lacks_shares(&self) -> Result<bool, SealError> {
         Ok(self.seal_config()? == Some(SealConfig::NO_SHARES))
     }
 

@@ -1,6 +1,6 @@
 //! Rules for single nodes, and for the quorum of their cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{DAY_MS, Findings, SYNCHRONIZE_CLOCKS, Subject, clock_skew, command_at, expiry};
 use crate::Severity::{Critical, Notice, Warning};
@@ -19,6 +19,7 @@ pub(super) fn check(set: &Set, findings: &mut Findings) {
         }
     }
     for site in &set.sites {
+        check_audit_devices(site, findings);
         let voters = site.voters().count();
         if voters > site.quorum() && site.healthy_voters().count() == site.quorum() {
             let message = format!("{} loses its quorum if another of its {voters} voters fails.", site.id);
@@ -53,8 +54,8 @@ fn check_state(site: &Site, node: &Node, findings: &mut Findings) {
             findings.add(Kind::NodeUnreachable, Warning, subject, message, advice);
         }
         NodeState::Sealed => {
-            let advice = format!("Unseal it: `coffer operator unseal -address={}`.", node.api_address);
-            findings.add(Kind::NodeSealed, Warning, subject, format!("{name} is sealed."), advice);
+            let (reason, advice) = explain_sealed(node);
+            findings.add(Kind::NodeSealed, Warning, subject, format!("{name} is sealed{reason}."), advice);
         }
         // Only the active node measures how far a standby has followed.
         NodeState::Standby if !node.is_caught_up && site.state != SiteState::Unreachable => {
@@ -74,6 +75,45 @@ fn check_state(site: &Site, node: &Node, findings: &mut Findings) {
     }
 }
 
+/// Returns the node's own reason, and the advice for it.
+fn explain_sealed(node: &Node) -> (&'static str, String) {
+    let address = &node.api_address;
+    match &node.process {
+        Some(process) if process.is_removed => {
+            (", because its cluster has removed it", "Stop it, erase its data, and let it join again.".into())
+        }
+        Some(process) if process.awaits_migration => {
+            (", and waits for a migration of its seal", format!("Give it the keys: `coffer operator unseal -migrate -address={address}`."))
+        }
+        Some(process) if process.auto_unseal_error.is_some() => {
+            (", because its auto-unseal service fails", "Repair that service. The node then unseals itself.".into())
+        }
+        _ => ("", format!("Unseal it: `coffer operator unseal -address={address}`.")),
+    }
+}
+
+/// Reports each device once. Clients are affected only at a node where no device is left.
+fn check_audit_devices(site: &Site, findings: &mut Findings) {
+    let failing = || site.nodes.iter().filter_map(|node| Some((&node.name, &node.process.as_ref()?.failing_audit_devices)));
+    let enabled = site.settings.as_ref().map_or(0, |settings| settings.audit_devices);
+    for device in BTreeSet::from_iter(failing().flat_map(|(_, devices)| devices)) {
+        let nodes = Vec::from_iter(failing().filter(|(_, devices)| devices.contains(device)));
+        let (severity, effect) = match nodes.iter().any(|(_, devices)| devices.len() >= enabled) {
+            true => (Critical, "Without a working device, requests are rejected"),
+            false => (Warning, "Another device still records requests"),
+        };
+        let names = Vec::from_iter(nodes.iter().map(|(name, _)| name.as_str())).join(", ");
+        let message = format!("The audit device {device} of {names} at {} fails. {effect}.", site.id);
+        findings.add(
+            Kind::AuditDeviceFailing,
+            severity,
+            Subject::Site(site),
+            message,
+            "Repair its file or socket: `coffer audit list` has the error.",
+        );
+    }
+}
+
 fn check_process(site: &Site, node: &Node, process: &Process, findings: &mut Findings) {
     let subject = Subject::Node(site, node);
     let name = format!("{} at {}", node.name, site.id);
@@ -88,9 +128,17 @@ fn check_process(site: &Site, node: &Node, process: &Process, findings: &mut Fin
             "Enlarge the disk, or delete other files. Delete nothing in the data folder.",
         );
     }
-    for device in &process.failing_audit_devices {
-        let message = format!("The audit device {device} of {name} fails. Without a working device, the node rejects requests.");
-        findings.add(Kind::AuditDeviceFailing, Critical, subject, message, "Repair its file or socket: the node's log has the error.");
+    if let Some(error) = &process.reload_error {
+        let message = format!("{name} could not reload its settings, and may not start again: {error}.");
+        findings.add(Kind::ReloadFailed, Warning, subject, message, "Correct the file, and send the node SIGHUP.");
+    }
+    if let Some(error) = &process.renewal_error {
+        let message = format!("{name} can't renew the certificate of its API: {error}.");
+        findings.add(Kind::CertificateExpires, Warning, subject, message, "Issue one yourself: docs/tasks/setup.md#certificates.");
+    }
+    if process.lacks_recovery_keys && node.state == NodeState::Active && site.copy_of.is_none() && site.state != SiteState::Streaming {
+        let message = format!("{} has no recovery keys, so its data is lost with the key of its seal.", site.id);
+        findings.add(Kind::NoRecoveryKeys, Critical, Subject::Site(site), message, "Create them: docs/tasks/self-init.md#recovery-keys.");
     }
     if process.lacks_audit_fallback && node.state == NodeState::Active {
         let message =

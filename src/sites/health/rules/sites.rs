@@ -1,6 +1,7 @@
 //! Rules for replication between sites, and for the work of each site.
 
 use super::{DAY_MS, Findings, MINUTE_MS, SYNCHRONIZE_CLOCKS, Subject, clock_skew, command_at, expiry, roughly, wall_time};
+use crate::ISSUER_MARGIN_MS;
 use crate::Severity::{Critical, Notice, Warning};
 use crate::{Kind, NodeState, Set, Site, SiteState, Takeover, TakeoverCause};
 use coffer_types::limits::{DISK_RESERVE_BYTES, FAILOVER_VOTERS_MIN};
@@ -9,7 +10,6 @@ const LAG_MAX_MS: u64 = MINUTE_MS;
 /// Time for which a failover is shown after the former primary has returned.
 const FAILOVER_SHOWN_MS: u64 = 7 * DAY_MS;
 const DR_TOKEN_MARGIN_MS: u64 = 14 * DAY_MS;
-const ISSUER_MARGIN_MS: u64 = 30 * DAY_MS;
 const REPAIR_NETWORK: &str = "Repair the network between the cluster ports of the sites.";
 
 pub(super) fn check(set: &Set, findings: &mut Findings) {
@@ -47,6 +47,10 @@ fn advice_for_failover(set: &Set) -> String {
         return format!(
             "The set has {voters} voters, and needs {FAILOVER_VOTERS_MIN}: add a site with `coffer site invite`, or a witness."
         );
+    }
+    // A site that has just lost a node streams again before it votes again.
+    if set.nodes().any(|(_, node)| !node.is_healthy()) {
+        return "Resolve the findings of the nodes first.".to_owned();
     }
     if set.primary().is_some_and(|primary| has_replaced_voters(set, primary)) {
         return "Most voters were replaced. Start the group again: `coffer write sys/replication/config auto_failover=false`, then \
@@ -270,9 +274,13 @@ fn check_work(site: &Site, now_ms: u64, findings: &mut Findings) {
         let message = format!("The token that promotes the DR secondary of {id} {when}.");
         findings.add(Kind::DrTokenExpires, Warning, subject, message, "Create a new one, and store it outside Coffer.");
     }
+    if site.expiring_tenant_issuers > 0 {
+        let message = format!("Default issuers in namespaces at {id} that expire soon: {}.", site.expiring_tenant_issuers);
+        findings.add(Kind::IssuerExpires, Notice, subject, message, "The owners of these namespaces must replace them.");
+    }
     for issuer in &site.issuers {
         if let Some((_, when)) = expiry(issuer.expires_ms, now_ms, ISSUER_MARGIN_MS) {
-            let message = format!("The default issuer of {} at {id} {when}.", issuer.name);
+            let message = format!("The default issuer of {:?} at {id} {when}.", issuer.name);
             findings.add(Kind::IssuerExpires, Warning, subject, message, "Create or import a new issuer, and make it the default.");
         }
     }
