@@ -12,6 +12,9 @@ use super::failure::Failure;
 use super::output::digits;
 use coffer_types::{json_object, text};
 
+/// Above the largest request that a server accepts by default.
+const INPUT_BYTES_MAX: u64 = 64 << 20;
+
 /// Parses key-value arguments into a JSON object.
 ///
 /// # Errors
@@ -95,14 +98,20 @@ fn read_all(stdin: &mut Option<&mut dyn Read>) -> Result<String, String> {
 
 /// Reads all text of `source`.
 pub fn read_text(source: &mut dyn Read) -> Result<String, String> {
+    text::decode(read_bounded(source).map_err(|error| error.to_string())?).map_err(|error| error.to_string())
+}
+
+fn read_bounded(source: &mut dyn Read) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    source.read_to_end(&mut bytes).map_err(|error| error.to_string())?;
-    text::decode(bytes).map_err(|error| error.to_string())
+    if source.take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > INPUT_BYTES_MAX {
+        return Err(std::io::Error::other(format!("the input is larger than the limit of {} MiB", INPUT_BYTES_MAX >> 20)));
+    }
+    Ok(bytes)
 }
 
 /// Reads a file. Errors have Go's texts.
 pub fn read_bytes(path: &str) -> Result<Vec<u8>, String> {
-    std::fs::read(path).map_err(|error| match error.kind() {
+    std::fs::File::open(path).and_then(|mut file| read_bounded(&mut file)).map_err(|error| match error.kind() {
         std::io::ErrorKind::NotFound => format!("open {path}: no such file or directory"),
         std::io::ErrorKind::PermissionDenied => format!("open {path}: permission denied"),
         _ => format!("open {path}: {error}"),

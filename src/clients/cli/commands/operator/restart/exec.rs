@@ -4,10 +4,12 @@ use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
 use super::view::Target;
 use crate::failure::Failure;
 
-/// In the order of the shell's positional parameters.
 const PLACEHOLDERS: [&str; 4] = ["{host}", "{address}", "{node}", "{site}"];
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -23,8 +25,9 @@ impl RestartCommand {
 
     /// Checks the names that a server has chosen. `ssh` would pass them to a second shell.
     pub fn check(&self, target: &Target) -> Result<(), Failure> {
-        for (placeholder, name) in [("{node}", &target.node), ("{site}", &target.site)] {
-            let is_plain = !name.starts_with('-') && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
+        for (placeholder, name) in values_of(target) {
+            let marks: &[u8] = if ["{host}", "{address}"].contains(&placeholder) { b"-._:/[]" } else { b"-._" };
+            let is_plain = !name.starts_with('-') && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || marks.contains(&byte));
             if self.0.contains(placeholder) && !is_plain {
                 return Err(Failure::local(format!("{name:?} is not safe as {placeholder}: use {{host}} in -exec")));
             }
@@ -37,7 +40,7 @@ impl RestartCommand {
         self.check(target)?;
         let failed = |reason: &dyn std::fmt::Display| Failure::remote(format!("Stopped. The command for {target} has failed: {reason}"));
         let mut child = Command::new("sh")
-            .args(["-c", &self.script(), "sh", host_of(&target.url), &target.url, &target.node, &target.site])
+            .args(["-c", &self.script(target)])
             .stdin(Stdio::null())
             .stdout(std::io::stderr())
             .spawn()
@@ -48,7 +51,7 @@ impl RestartCommand {
                 Some(status) if status.success() => return Ok(()),
                 Some(status) => return Err(failed(&status)),
                 None if Instant::now() >= deadline => {
-                    child.kill().and_then(|()| child.wait()).map_err(|error| failed(&error))?;
+                    kill_tree(child.id()).and(child.kill()).and_then(|()| child.wait()).map_err(|error| failed(&error))?;
                     return Err(failed(&"it has not ended within -timeout"));
                 }
                 None => sleep(POLL_INTERVAL),
@@ -56,10 +59,28 @@ impl RestartCommand {
         }
     }
 
-    fn script(&self) -> String {
-        let replace = |script: String, (number, placeholder): (usize, &str)| script.replace(placeholder, &format!("\"${number}\""));
-        (1..).zip(PLACEHOLDERS).fold(self.0.clone(), replace)
+    /// The values need no quotes, so a placeholder works inside and outside of them.
+    fn script(&self, target: &Target) -> String {
+        values_of(target).into_iter().fold(self.0.clone(), |script, (placeholder, value)| script.replace(placeholder, value))
     }
+}
+
+fn values_of(target: &Target) -> impl IntoIterator<Item = (&'static str, &str)> {
+    PLACEHOLDERS.into_iter().zip([host_of(&target.url), &target.url, &target.node, &target.site])
+}
+
+/// Kills `root` with its descendants. A process group of its own would cut `ssh` off from the terminal.
+fn kill_tree(root: u32) -> std::io::Result<()> {
+    let table = String::from_utf8_lossy(&Command::new("ps").args(["-A", "-o", "pid=", "-o", "ppid="]).output()?.stdout).into_owned();
+    let parse = |line: &str| line.trim().split_once(' ').and_then(|(id, parent)| id.parse().ok().zip(parent.trim().parse::<i32>().ok()));
+    let processes = Vec::from_iter(table.lines().filter_map(parse));
+    let mut left = vec![root.cast_signed()];
+    while let Some(id) = left.pop() {
+        // The process may have ended by itself.
+        let _ = kill(Pid::from_raw(id), Signal::SIGKILL);
+        left.extend(processes.iter().filter(|(_, parent)| *parent == id).map(|(child, _)| child));
+    }
+    Ok(())
 }
 
 fn host_of(url: &str) -> &str {
