@@ -29,6 +29,9 @@ pub struct Invitation {
     pub ca_pem: Option<String>,
     /// Whether the nodes get their certificates from the set.
     pub issues_certificates: bool,
+    /// Text that the nodes add to their configuration, from the operator's folder.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub config: Option<String>,
 }
 
 impl Invitation {
@@ -75,7 +78,9 @@ mod tests {
     #[test]
     fn every_truncation_and_change_is_detected() {
         let [set, site, secret, expire_time] = ["set", "us", "secret", "2030-01-01T00:00:00Z"].map(str::to_owned);
-        let text = Invitation { set, site, secret, expire_time, issuers: Vec::new(), ca_pem: None, issues_certificates: true }.encode();
+        let text =
+            Invitation { set, site, secret, expire_time, issuers: Vec::new(), ca_pem: None, issues_certificates: true, config: None }
+                .encode();
         let error = |text: &str| Invitation::decode(text).err().unwrap().text;
         for at in PREFIX.len()..text.len() {
             assert!(error(&text[..at]).contains("cut short"), "{at}");

@@ -148,6 +148,7 @@ const SCRIPT: &str = "
     2 site drill none
     2 site invite list
     2 site invite revoke none
+    1 site create
     1 site invite
     1 site remove
     1 site replace

@@ -1,5 +1,7 @@
 //! `coffer setup` and `coffer site`, as an operator runs them. In the scripts, `$m0`, `$m1`, … are the addresses of machines.
 
+mod create;
+
 use std::fs;
 
 use tempfile::TempDir;

@@ -44,6 +44,10 @@ pub fn ssh_function(folder: &Path) -> String {
     format!("MACHINES={}\n{SSH}", folder.join("machines").display())
 }
 
+/// The flags with which `site create` reaches these machines, and those that replace the package's folders in a new set.
+pub const CREATE: &str = r#"site create -exec="bash $MACHINES/ssh {address} sudo coffer""#;
+pub const NEW_SET: &str = "-new -audit-file=$HOME/audit.log -backup-folder=$HOME/backups";
+
 impl Machine {
     /// Creates a machine that has the package, and has never run a server.
     pub fn new(folder: &Path) -> Self {
@@ -53,6 +57,7 @@ impl Machine {
         fs::create_dir_all(folder.join("etc")).unwrap();
         fs::copy("deploy/package/coffer.hcl", folder.join("etc/coffer.hcl")).unwrap();
         fs::write(machines.join("unit"), UNIT).unwrap();
+        fs::write(machines.join("ssh"), format!("MACHINES={}\n{SSH}ssh \"$@\"", machines.display())).unwrap();
         let server = Arc::new(Mutex::new(Process::new(folder.join("server.log"))));
         let (weak, home) = (Arc::downgrade(&server), folder.clone());
         thread::spawn(move || {

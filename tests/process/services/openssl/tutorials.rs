@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::support::machines::{Machine, ssh_function};
+use crate::support::machines::{CREATE, Machine, NEW_SET, ssh_function};
 use crate::support::manual::{bash, shows};
 use coffer_testkit::cluster::{Process, program};
 use coffer_testkit::{WithoutCloud, free_ports, require_programs, wait_until};
@@ -79,19 +79,10 @@ mod alone {
         let localize = |text: &str| {
             let text = machines.iter().fold(text.to_owned(), |text, (host, machine)| text.replace(host, &machine.address));
             assert!(!text.contains("10.0."), "only loopback addresses may remain: {text}");
-            text
+            text.replace(" -new ", &format!(" {NEW_SET} ")).replace("site create", CREATE)
         };
         for block in blocks("three-sites") {
             run(home, &format!("{}{}", ssh_function(home), localize(&block.code)), &localize(&block.expected_output));
         }
-    }
-
-    /// A loop counts once for each of its hosts.
-    #[test]
-    fn sixteen_commands_lead_to_a_protected_set() {
-        let code: String = blocks("three-sites").into_iter().map(|block| block.code).collect();
-        let before_protect = code.lines().take_while(|line| !line.contains("site protect"));
-        let count = |line: &str| if line.starts_with("for ") { line.matches("10.0.").count() } else { 1 };
-        assert_eq!(before_protect.map(count).sum::<usize>() + 1, 16);
     }
 }

@@ -1,6 +1,6 @@
 //! The text of the configuration file that `setup` writes.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, ToSocketAddrs};
 use std::path::Path;
 
 use serde_json::json;
@@ -14,12 +14,17 @@ pub fn listen_address(address: &NodeAddress) -> String {
         Ok(ip) if ip.is_loopback() => address.to_string(),
         Ok(IpAddr::V6(_)) => format!("[::]:{}", address.port()),
         _ if address.host() == "localhost" => format!("127.0.0.1:{}", address.port()),
+        Err(_) if has_only_ipv6(address) => format!("[::]:{}", address.port()),
         _ => format!("0.0.0.0:{}", address.port()),
     }
 }
 
+fn has_only_ipv6(address: &NodeAddress) -> bool {
+    (address.host(), address.port()).to_socket_addrs().is_ok_and(|mut resolved| resolved.all(|socket| socket.is_ipv6()))
+}
+
 /// Returns the configuration of a node of `site`. `peers` are the API URLs of that site's nodes.
-pub fn render(machine: &Machine, site: &str, peers: &[String], has_ca_file: bool) -> String {
+pub fn render(machine: &Machine, site: &str, peers: &[String], has_ca_file: bool, of_site: Option<&str>) -> String {
     let Machine { address, .. } = machine;
     let quoted = |path: &Path| json!(path.display().to_string());
     let (api_url, cluster_url) = (address.api_url(), address.cluster_url());
@@ -57,7 +62,7 @@ storage "raft" {{
         text.push_str("  }\n");
     }
     text.push_str("}\n");
-    if let Some(included) = &machine.included {
+    if let Some(included) = machine.included.as_deref().or(of_site) {
         text.push_str(&format!("\n{}\n", included.trim()));
     }
     text

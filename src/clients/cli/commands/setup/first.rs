@@ -12,18 +12,14 @@ use crate::failure::{Ending, Failure, Outcome};
 use crate::input;
 use crate::invocation::Invocation;
 use crate::set_folder::{ListedNode, SetFolder};
-use coffer_authority::{Authority, check_site_id, public_key_of};
+use coffer_authority::{Authority, check_site_id};
 use coffer_types::{Clock as _, Secret, SystemClock, object, pem};
 
 const ADMIN_POLICY: &str = r#"path "*" { capabilities = ["create", "read", "update", "patch", "delete", "list", "sudo"] }"#;
 
 pub(super) fn run(run: &Invocation, machine: &Machine, site: &str) -> Outcome {
     check_site_id(site).map_err(Failure::local)?;
-    let (shares, threshold) = key_counts(run)?;
-    let admin = run.text("admin");
-    if admin.is_some_and(|name| check_site_id(name).is_err()) {
-        return Err(Failure::local("-admin must have only lower-case letters, digits and inner hyphens"));
-    }
+    let ((shares, threshold), admin) = (key_counts(run)?, admin_name(run)?);
     let own_ca = own_ca(run, machine)?;
     let folder = SetFolder::locate()?;
     let address = machine.address.api_url();
@@ -35,7 +31,7 @@ pub(super) fn run(run: &Invocation, machine: &Machine, site: &str) -> Outcome {
     if is_of_other_set {
         return Err(Failure::local(format!("{} belongs to another set: move it away, or set COFFER_SET", folder.path().display())));
     }
-    let config = config_file::render(machine, site, &[], false);
+    let config = config_file::render(machine, site, &[], false, None);
     if run.is("dry-run") {
         return show_dry_run(run, machine, &config);
     }
@@ -54,12 +50,7 @@ pub(super) fn run(run: &Invocation, machine: &Machine, site: &str) -> Outcome {
     machine.write_config(&config, ca_pem.as_deref())?;
 
     let mut server = LocalServer::new(run, machine, ca_pem.as_deref())?;
-    let created = server.create_cluster(&mut progress, shares, threshold)?;
-    if let Some(authority) = intermediate {
-        server.store_authority(std::slice::from_ref(&address), authority.certificate(), authority.key().expose())?;
-    }
-    let password = admin.map(|name| create_admin(&server, name)).transpose()?;
-    server.call("Error enabling replication", ApiCall::put("sys/replication/performance/primary/enable", json!({})))?;
+    let (created, password) = create_primary(run, &mut server, &mut progress, intermediate.as_ref())?;
     // Before the keys are printed: afterwards the cluster may get data, which a later run must not discard.
     server.finish(&mut progress)?;
     run.stdout.expect_one_time_secret();
@@ -82,7 +73,33 @@ pub(super) fn run(run: &Invocation, machine: &Machine, site: &str) -> Outcome {
     Ok(Ending::Complete)
 }
 
-fn key_counts(run: &Invocation) -> Result<(i64, i64), Failure> {
+/// Initializes the node, and makes it a primary. Returns the response of `sys/init`, and the password of the administrator.
+pub(super) fn create_primary(
+    run: &Invocation,
+    server: &mut LocalServer<'_>,
+    progress: &mut Progress,
+    authority: Option<&Authority>,
+) -> Result<(Value, Option<Secret<String>>), Failure> {
+    let (shares, threshold) = key_counts(run)?;
+    let created = server.create_cluster(progress, shares, threshold)?;
+    if let Some(authority) = authority {
+        server.store_authority(std::slice::from_ref(&progress.address), authority.certificate(), authority.key().expose())?;
+    }
+    let password = admin_name(run)?.map(|name| create_admin(server, name)).transpose()?;
+    server.call("Error enabling replication", ApiCall::put("sys/replication/performance/primary/enable", json!({})))?;
+    Ok((created, password))
+}
+
+pub(in crate::commands) fn admin_name(run: &Invocation) -> Result<Option<&str>, Failure> {
+    match run.text("admin") {
+        Some(name) if check_site_id(name).is_err() => {
+            Err(Failure::local("-admin must have only lower-case letters, digits and inner hyphens"))
+        }
+        name => Ok(name),
+    }
+}
+
+pub(in crate::commands) fn key_counts(run: &Invocation) -> Result<(i64, i64), Failure> {
     let shares = run.parsed.number("key-shares").unwrap_or(5);
     let threshold = run.parsed.number("key-threshold").unwrap_or(shares.min(3));
     if !(1..=255).contains(&shares) || !(shares.min(2)..=shares).contains(&threshold) {
@@ -113,9 +130,7 @@ fn issue_certificate(machine: &Machine, folder: &SetFolder, site: &str) -> Resul
     };
     folder.store_authority(root.certificate(), Some(root.key()))?;
     let intermediate = root.generate_intermediate(site, std::slice::from_ref(&machine.address), now)?;
-    let key = machine.key()?;
-    machine.store_key(&key)?;
-    machine.write_private(&machine.cert_file, &intermediate.issue(machine.address.host(), &public_key_of(&key)?, now)?)?;
+    machine.store_certificate(&intermediate)?;
     Ok((root, intermediate))
 }
 

@@ -42,7 +42,7 @@ pub(super) fn run(run: &Invocation, machine: &Machine, source: &str) -> Outcome 
     let issuer = Issuer::new(&invitation, machine, &key)?;
     let preview = issuer.redeem(json!({ "dry_run": true }))?;
     let peers = texts(&preview["api_addresses"]);
-    let config = config_file::render(machine, &invitation.site, &peers, ca_pem.is_some());
+    let config = config_file::render(machine, &invitation.site, &peers, ca_pem.is_some(), invitation.config.as_deref());
     if run.is("dry-run") {
         return show_dry_run(run, machine, &config);
     }

@@ -15,8 +15,8 @@ use crate::failure::Failure;
 use crate::files::{self, Owner, read_if_present};
 use crate::input;
 use crate::invocation::Invocation;
-use coffer_authority::{NODE_CERT_FILE, NodeAddress};
-use coffer_types::{Secret, hcl};
+use coffer_authority::{Authority, NODE_CERT_FILE, NodeAddress, public_key_of};
+use coffer_types::{Clock, Secret, SystemClock, hcl};
 
 const CONFIG_DEFAULT: &str = "/etc/coffer/coffer.hcl";
 const DATA_DEFAULT: &str = "/var/lib/coffer";
@@ -116,9 +116,7 @@ impl Machine {
 
     /// Returns the progress of an earlier run with the same site, address and set. Without one, checks that the machine is unused.
     pub fn resume(&self, site: &str, set: Option<&str>) -> Result<Option<Progress>, Failure> {
-        let file = self.data_folder.join(PROGRESS_FILE);
-        let Some(text) = read_if_present(&file)? else { return self.check_unused().map(|()| None) };
-        let progress: Progress = serde_json::from_str(&text).map_err(|error| Failure::local(format!("{}: {error}", file.display())))?;
+        let Some(progress) = self.progress()? else { return Ok(None) };
         if progress.set.is_some() && set.is_some() && progress.set.as_deref() != set {
             return Err(Failure::local(format!("the invitation is of another set than the node in {}", self.data_folder.display())));
         }
@@ -186,6 +184,26 @@ impl Machine {
     /// Stores a new key. An existing file stays: the server's user may have made it a link to a file that only root can read.
     pub fn store_key(&self, key: &Secret<String>) -> Result<(), Failure> {
         if self.key_file.exists() { Ok(()) } else { self.write_private(&self.key_file, key.expose()) }
+    }
+
+    /// Stores the node's key, and its certificate from `authority`.
+    ///
+    /// # Errors
+    /// If the authority doesn't cover the address, or a file cannot be written.
+    pub fn store_certificate(&self, authority: &Authority) -> Result<(), Failure> {
+        let key = self.key()?;
+        self.store_key(&key)?;
+        self.write_private(&self.cert_file, &authority.issue(self.address.host(), &public_key_of(&key)?, SystemClock.now())?)
+    }
+
+    /// Returns the progress of any earlier run. Without one, checks that the machine is unused.
+    ///
+    /// # Errors
+    /// If the machine has other data.
+    pub fn progress(&self) -> Result<Option<Progress>, Failure> {
+        let file = self.data_folder.join(PROGRESS_FILE);
+        let Some(text) = read_if_present(&file)? else { return self.check_unused().map(|()| None) };
+        serde_json::from_str(&text).map_err(|error| Failure::local(format!("{}: {error}", file.display())))
     }
 
     /// Writes a file that only the server's user can read.

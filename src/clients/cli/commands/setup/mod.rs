@@ -1,13 +1,17 @@
 //! `setup`: configures and starts the node of this machine, with the calls that an operator would make. Not in Vault's client.
 //!
-//! Reading order: `machine` (files), `server` (the local server), `first` (the first node of a set), `join` (all others).
+//! Reading order: `machine` (files), `server` (the local server), `first` (the first node of a set), `join` (all others), `steps` (for
+//! `site create`).
 
 mod config_file;
 mod first;
 mod join;
 mod machine;
 mod server;
+pub mod steps;
 
+pub(super) use first::{admin_name, key_counts};
+pub(super) use machine::Stage;
 pub use server::INCOMPLETE_CLUSTER_FILE;
 
 use crate::args::Flag;
@@ -50,6 +54,7 @@ pub const COMMANDS: &[Command] = &[Command {
             "Shell command that starts the server, or restarts it if it runs. Default: systemctl enables and restarts the unit coffer.",
         ),
         Flag::time("timeout", "Time limit of each wait, for this node or for the first one of its site. Default: 10m."),
+        Flag::text("step", "With -site: the part that `site create` needs of this machine: check, initialize or confirm."),
         Flag::switch("dry-run", "Run all checks, print the configuration, and change nothing."),
         Flag::text("format", "Output format: table, json or yaml. VAULT_FORMAT; default table."),
     ],
@@ -57,7 +62,7 @@ pub const COMMANDS: &[Command] = &[Command {
     run,
 }];
 
-const FIRST_NODE_FLAGS: [&str; 5] = ["site", "key-shares", "key-threshold", "admin", "tls-ca-file"];
+const FIRST_NODE_FLAGS: [&str; 6] = ["site", "step", "key-shares", "key-threshold", "admin", "tls-ca-file"];
 
 fn run(run: &mut Invocation) -> Outcome {
     run.expect_args(0, 0)?;
@@ -66,6 +71,7 @@ fn run(run: &mut Invocation) -> Outcome {
             Some(flag) => Err(Failure::local(format!("-{flag} applies only to the first node of a set, not to -join"))),
             None => join::run(run, &Machine::from_flags(run)?, source),
         },
+        (None, Some(site)) if run.parsed.has("step") => steps::run(run, &Machine::from_flags(run)?, site),
         (None, Some(site)) => first::run(run, &Machine::from_flags(run)?, site),
         (None, None) => Err(Failure::local("Use -site=NAME for the first node of a set, or -join=@FILE with an invitation")),
     }

@@ -143,6 +143,7 @@ impl Draft {
             issuers,
             ca_pem: self.ca_pem.clone(),
             issues_certificates: self.root.is_some(),
+            config: self.folder.site_config(site)?,
         };
         run.stdout.expect_one_time_secret();
         if run.is_structured() {

@@ -1,6 +1,7 @@
 //! `site`: operates the sites of a set. Not in Vault's client.
 
 mod compromised;
+mod create;
 mod invite;
 mod live_sites;
 mod protect;
@@ -24,6 +25,15 @@ const OWN_CERTIFICATES: Flag = Flag::switch("own-certificates", "The nodes have 
 const FORCE: Flag = Flag::switch("force", "Confirm that a site which does not respond is stopped for good, or remove the last secondary.");
 
 pub const COMMANDS: &[Command] = &[
+    Command {
+        name: "site create",
+        summary: "Set up the machines of a site through ssh, and protect the set as far as its sites allow",
+        arguments: "SITE ADDRESS...",
+        examples: &["site create -new -admin=admin eu 10.0.1.1 10.0.1.2 10.0.1.3", "site create us 10.0.2.1 10.0.2.2 10.0.2.3"],
+        flags: create::FLAGS,
+        prints: OutputKind::Log,
+        run: create::run,
+    },
     Command {
         name: "site invite",
         summary: "Print an invitation for the nodes of a site",

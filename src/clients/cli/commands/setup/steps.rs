@@ -1,0 +1,95 @@
+//! `setup -step`: what `site create` runs on a machine. Input and output are JSON.
+//!
+//! A first node keeps its cluster only after `confirm`, which follows when the operator's disk has the keys. Until then, the next
+//! `initialize` discards the empty cluster. So no interruption leaves data without keys.
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::machine::{Machine, Progress, Stage};
+use super::server::LocalServer;
+use super::{config_file, first};
+use crate::commands::site::texts;
+use crate::failure::{Ending, Failure, Outcome};
+use crate::input;
+use crate::invocation::Invocation;
+use coffer_authority::Authority;
+use coffer_types::Secret;
+
+/// Output of `check`.
+#[derive(Serialize, Deserialize)]
+pub struct MachineState {
+    /// `None` for an unused machine.
+    pub stage: Option<Stage>,
+    /// Whether the node has begun its set.
+    pub is_first: bool,
+    pub disk_free_bytes: u64,
+}
+
+/// Input of `initialize`. Has no `Debug`, because of the key.
+#[derive(Serialize, Deserialize)]
+pub struct Grant {
+    pub ca_pem: String,
+    /// The site's authority, with its key.
+    pub certificate: String,
+    pub private_key: String,
+    pub config: Option<String>,
+}
+
+/// Output of `initialize`.
+#[derive(Serialize, Deserialize)]
+pub struct Keys {
+    /// Unseal keys, or recovery keys.
+    pub shares: Vec<String>,
+    pub root_token: String,
+    pub password: Option<String>,
+}
+
+pub(super) fn run(run: &Invocation, machine: &Machine, site: &str) -> Outcome {
+    match run.text("step") {
+        Some("check") => run.print(&json!(check(machine, site)?).to_string()),
+        Some("initialize") => run.print(&json!(initialize(run, machine, site)?).to_string()),
+        Some("confirm") => {
+            let progress = machine.resume(site, None)?.filter(|progress| progress.stage != Stage::Prepared);
+            let mut progress = progress.ok_or_else(|| Failure::local("this machine has no cluster to confirm"))?;
+            LocalServer::new(run, machine, None)?.finish(&mut progress)?;
+        }
+        _ => return Err(Failure::local("-step must be check, initialize or confirm")),
+    }
+    Ok(Ending::Complete)
+}
+
+fn check(machine: &Machine, site: &str) -> Result<MachineState, Failure> {
+    let progress = machine.progress()?;
+    if let Some(other) = progress.as_ref().filter(|progress| progress.site != site || progress.address != machine.address.api_url()) {
+        return Err(machine.has_data(&format!("the node {} of the site {:?}", other.address, other.site)));
+    }
+    let disk = machine.data_folder.ancestors().find_map(|folder| nix::sys::statvfs::statvfs(folder).ok());
+    let disk = disk.ok_or_else(|| Failure::local(format!("cannot measure the disk of {}", machine.data_folder.display())))?;
+    #[allow(clippy::useless_conversion, reason = "the types differ between systems")]
+    let disk_free_bytes = u64::from(disk.blocks_available()) * u64::from(disk.fragment_size());
+    let is_first = progress.as_ref().is_some_and(|progress| progress.set.is_none());
+    Ok(MachineState { stage: progress.map(|progress| progress.stage), is_first, disk_free_bytes })
+}
+
+fn initialize(run: &Invocation, machine: &Machine, site: &str) -> Result<Keys, Failure> {
+    let input = Secret::new(input::read_text(&mut std::io::stdin()).map_err(Failure::local)?);
+    let grant: Grant = serde_json::from_str(input.expose()).map_err(|_| Failure::local("the input is not that of `site create`"))?;
+    let authority = Authority::from_pem(grant.certificate, Secret::new(grant.private_key))?;
+    let new =
+        || Progress { site: site.to_owned(), address: machine.address.api_url(), set: None, invitation: None, stage: Stage::Prepared };
+    let mut progress = machine.resume(site, None)?.unwrap_or_else(new);
+    if progress.stage == Stage::Done {
+        return Err(machine.has_data(&format!("the site {site:?}, which is set up already")));
+    }
+    machine.record(&progress)?;
+    machine.store_certificate(&authority)?;
+    machine.write_config(&config_file::render(machine, site, &[], false, grant.config.as_deref()), Some(&grant.ca_pem))?;
+    let mut server = LocalServer::new(run, machine, Some(&grant.ca_pem))?;
+    let (created, password) = first::create_primary(run, &mut server, &mut progress, Some(&authority))?;
+    Ok(Keys {
+        shares: [texts(&created["keys_base64"]), texts(&created["recovery_keys_base64"])].concat(),
+        root_token: created["root_token"].as_str().unwrap_or_default().to_owned(),
+        password: password.map(|password| password.expose().clone()),
+    })
+}

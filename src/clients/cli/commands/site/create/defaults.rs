@@ -1,0 +1,60 @@
+//! What a set from `site create` has without a further step: a history, an audit file, backups, and the protection that its sites allow.
+
+use serde_json::json;
+
+use super::programs::{Set, parse};
+use crate::commands::site::items;
+use crate::failure::Failure;
+use crate::invocation::Invocation;
+
+const AUDIT_FILE: &str = "/var/log/coffer/audit.log";
+const BACKUP_FOLDER: &str = "/var/lib/coffer-backups";
+const HISTORY: &str = "sys/config/history";
+const CONFIG: &str = "sys/replication/config";
+const MIB: u64 = 1024 * 1024;
+
+/// Turns on what is missing. Together, the files take at most half of `disk_free_bytes`.
+pub(super) fn apply(run: &Invocation, set: &Set, disk_free_bytes: u64) -> Result<(), Failure> {
+    run.warn("Turning on the history, the audit log and backups");
+    if set.read(HISTORY)?["retention"] == 0 {
+        set.write(HISTORY, &json!({ "retention": "72h", "max_bytes": (disk_free_bytes / 20).clamp(16 * MIB, 1024 * MIB) }))?;
+    }
+    if set.read("sys/audit")?.as_object().is_none_or(serde_json::Map::is_empty) {
+        let (file, bytes) = (run.text("audit-file").unwrap_or(AUDIT_FILE), (disk_free_bytes / 100).clamp(MIB, 128 * MIB));
+        set.write("sys/audit/file", &json!({ "type": "file", "options": { "file_path": file, "rotate_bytes": bytes.to_string() } }))?;
+    }
+    let backups = json!({
+        "storage_type": "local",
+        "path_prefix": run.text("backup-folder").unwrap_or(BACKUP_FOLDER),
+        "interval": "6h",
+        "retain": 4,
+        "local_max_space": disk_free_bytes / 4,
+    });
+    set.write("sys/storage/raft/snapshot-auto/set-config/local", &backups)
+}
+
+/// Raises the protection of a set that has got another site. Returns a sentence about the result.
+pub(super) fn protect(run: &Invocation, set: &Set) -> Result<&'static str, Failure> {
+    let topology: serde_json::Value = set.read("sys/replication/topology")?;
+    let sites = items(&topology["performance"]["members"]).iter().filter(|member| member["filtered"] != true).count();
+    match run.text("durability") {
+        Some("async") => Ok("The protection is unchanged."),
+        None if sites >= 3 => {
+            run.warn(set.run(&["site", "protect"], None)?.expose().trim_end());
+            Ok("The set is protected.")
+        }
+        _ => {
+            if set.read(CONFIG)?["durability"] == "async" {
+                set.write(CONFIG, &json!({ "durability": "sync" }))?;
+            }
+            Ok("Writes wait for a second site while one is in sync. For automatic failover, add a third site, or run `site protect`.")
+        }
+    }
+}
+
+/// Logs the operator in, and returns the new session.
+pub(super) fn log_in(name: &str, password: &str) -> Result<Set, Failure> {
+    let args = ["login", "-format=json", "-method=userpass", &format!("username={name}"), "password=-"];
+    let response: serde_json::Value = parse(&Set { token: None }.run(&args, Some(password))?)?;
+    Ok(Set { token: response["auth"]["client_token"].as_str().map(|token| token.to_owned().into()) })
+}

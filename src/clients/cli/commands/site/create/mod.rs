@@ -1,0 +1,253 @@
+//! `site create`: sets up all machines of a site from the operator's computer, with `setup`, `site invite`, `operator unseal` and
+//! `site protect`.
+//!
+//! Each step finds its state on the machines and in the operator's files, so an interrupted command continues when it is run again.
+
+mod defaults;
+mod key_folder;
+mod programs;
+
+use std::path::PathBuf;
+
+use serde_json::json;
+
+use crate::args::Flag;
+use crate::commands::setup::steps::{Grant, MachineState};
+use crate::commands::setup::{Stage, admin_name, key_counts};
+use crate::commands::version_text;
+use crate::failure::{Ending, Failure, Outcome};
+use crate::files::{self, read_if_present};
+use crate::input;
+use crate::invitation::Invitation;
+use crate::invocation::Invocation;
+use crate::set_folder::{ListedNode, SetFolder};
+use coffer_authority::{Authority, NodeAddress, check_site_id};
+use coffer_types::{Clock, Secret, SystemClock, Timestamp, hcl};
+use key_folder::{KeyFolder, PASSWORD, ROOT_TOKEN};
+use programs::{Machines, Set, parse};
+
+const EXEC_DEFAULT: &str = "ssh {host} sudo coffer";
+const NEW_SET_FLAGS: [&str; 5] = ["admin", "key-shares", "key-threshold", "audit-file", "backup-folder"];
+
+pub(super) const FLAGS: &[Flag] = &[
+    Flag::switch("new", "Begin a new set with this site."),
+    Flag::text("admin", "With -new: name of a user with all permissions. You are logged in as that user, and the root token is revoked."),
+    Flag::number("key-shares", "With -new: number of unseal keys, or of recovery keys. Default: 5."),
+    Flag::number("key-threshold", "With -new: number of keys that unseal. Default: 3."),
+    Flag::text("audit-file", "With -new: audit log on each machine. Default: /var/log/coffer/audit.log."),
+    Flag::text("backup-folder", "With -new: folder for snapshots on each machine. Default: /var/lib/coffer-backups."),
+    Flag::text("keys", "Folder for the keys, which -new creates. Default: the folder of the set, with -keys appended."),
+    Flag::text("include", "File whose text all nodes of the site add to their configuration, such as a seal stanza."),
+    Flag::text(
+        "durability",
+        "Highest protection to turn on: async or sync. Default: sync with two sites, and all of `site protect` with more.",
+    ),
+    Flag::text("exec", "Shell command that runs coffer as root on the machine {host} or {address}. Default: ssh {host} sudo coffer."),
+    Flag::switch("dry-run", "Check the machines, and change nothing."),
+    Flag::text("format", "Output format: table, json or yaml. VAULT_FORMAT; default table."),
+];
+
+struct Creation<'a> {
+    run: &'a Invocation,
+    site: &'a str,
+    nodes: Vec<NodeAddress>,
+    machines: Machines,
+    folder: SetFolder,
+    keys: KeyFolder,
+}
+
+pub(super) fn run(run: &mut Invocation) -> Outcome {
+    let creation = Creation::from_flags(run)?;
+    let config = run.text("include").map(input::read_file).transpose().map_err(Failure::local)?;
+    config.as_deref().map(hcl::read).transpose().map_err(|error| Failure::local(format!("-include: {error}")))?;
+    let states = creation.check().map_err(|failure| failure.with_advice("Nothing was changed."))?;
+    let (site, urls) = (creation.site, Vec::from_iter(creation.nodes.iter().map(NodeAddress::api_url)));
+    let result = if run.is("dry-run") {
+        "Nothing was changed: this was a dry run. All machines are ready.".to_owned()
+    } else {
+        config.map_or(Ok(()), |text| creation.folder.store_site_config(site, &text))?;
+        let created = if run.is("new") { creation.begin_set(&states) } else { creation.add_site(&states) };
+        let result = created.map_err(|failure| failure.with_advice("Correct the cause, and run this command again: it continues."))?;
+        format!("Success! The site {site:?} is running. {result}")
+    };
+    if run.is_structured() {
+        run.print_structured(
+            &json!({ "site": site, "nodes": urls, "dry_run": run.is("dry-run"), "keys": creation.keys.0, "result": result }),
+        );
+    } else {
+        run.print(&result);
+    }
+    Ok(Ending::Complete)
+}
+
+impl<'a> Creation<'a> {
+    fn from_flags(run: &'a Invocation) -> Result<Self, Failure> {
+        run.expect_args(2, usize::MAX)?;
+        check_site_id(run.arg(0)).map_err(Failure::local)?;
+        admin_name(run).and(key_counts(run))?;
+        if let Some(flag) = NEW_SET_FLAGS.iter().find(|flag| run.parsed.has(flag) && !run.is("new")) {
+            return Err(Failure::local(format!("-{flag} applies only with -new")));
+        }
+        if run.text("durability").is_some_and(|level| !["async", "sync"].contains(&level) || run.is("new")) {
+            return Err(Failure::local("-durability must be async or sync, and applies only to a further site"));
+        }
+        let exec = run.text("exec").unwrap_or(EXEC_DEFAULT);
+        if !exec.contains("{host}") && !exec.contains("{address}") {
+            return Err(Failure::local("-exec must name the machine, with {host} or {address}"));
+        }
+        let nodes =
+            run.parsed.args[1..].iter().map(|text| NodeAddress::parse(text)).collect::<Result<Vec<_>, _>>().map_err(Failure::local)?;
+        if let Some((_, twice)) = nodes.iter().enumerate().find(|(at, node)| nodes[..*at].contains(node)) {
+            return Err(Failure::local(format!("{twice} is named twice")));
+        }
+        let folder = SetFolder::locate()?;
+        let keys = run.text("keys").map_or_else(|| beside(&folder, "keys"), PathBuf::from);
+        let keys = KeyFolder(std::path::absolute(keys).map_err(|error| Failure::local(format!("-keys: {error}")))?);
+        Ok(Self { run, site: run.arg(0), nodes, machines: Machines(exec.to_owned()), folder, keys })
+    }
+
+    /// Returns the state of each machine, or names all that are not ready.
+    fn check(&self) -> Result<Vec<MachineState>, Failure> {
+        let (mut states, mut failures) = (Vec::new(), Vec::new());
+        for node in &self.nodes {
+            self.run.warn(&format!("Checking {node}"));
+            self.check_machine(node).map_or_else(|failure| failures.push(failure.text), |state| states.push(state));
+        }
+        if !failures.is_empty() {
+            return Err(Failure::remote(failures.join("\n")));
+        }
+        let (folder, listed, first) = (self.folder.path().display(), self.folder.nodes()?, &states[0]);
+        let has_cluster = first.is_first && first.stage != Some(Stage::Prepared);
+        let is_listed = listed.iter().any(|node| node.url == self.nodes[0].api_url());
+        let reason = match self.run.is("new") {
+            false if listed.is_empty() => format!("{folder} has no set: begin one with -new, or set COFFER_SET"),
+            false if first.is_first && !is_listed => format!("{} is a node of another set", self.nodes[0]),
+            true if !listed.is_empty() && !is_listed => format!("{folder} belongs to another set: set COFFER_SET to a new folder"),
+            true if first.stage.is_some() && !(first.is_first && is_listed) => format!("{} is a node of another set", self.nodes[0]),
+            true if self.keys.0.exists() && !has_cluster => {
+                format!("{} may have the keys of another set: choose -keys", self.keys.0.display())
+            }
+            _ => return Ok(states),
+        };
+        Err(Failure::local(reason))
+    }
+
+    fn check_machine(&self, node: &NodeAddress) -> Result<MachineState, Failure> {
+        let version = self.machines.run(node, &["version"], "")?;
+        let (theirs, ours) = (version.expose().trim(), version_text("coffer"));
+        if theirs != ours.trim() {
+            return Err(Failure::remote(format!("{node} has {theirs:?}, and this computer {:?}: install the same release", ours.trim())));
+        }
+        parse(&self.step(node, "check", &[], "")?)
+    }
+
+    fn step(&self, node: &NodeAddress, step: &str, flags: &[String], input: &str) -> Result<Secret<String>, Failure> {
+        let own = ["setup".to_owned(), format!("-step={step}"), format!("-site={}", self.site), format!("-address={node}")];
+        self.machines.run(node, &Vec::from_iter(own.iter().chain(flags).map(String::as_str)), input)
+    }
+
+    fn begin_set(&self, states: &[MachineState]) -> Result<String, Failure> {
+        if states[0].stage != Some(Stage::Done) {
+            if !self.keys.0.exists() {
+                self.initialize()?;
+            }
+            self.step(&self.nodes[0], "confirm", &[], "")?;
+        }
+        let root = Set { token: self.keys.read(ROOT_TOKEN)? };
+        self.unseal(&root, &self.nodes[..1])?;
+        // A run that was interrupted at its end has revoked the token, and left its file.
+        let is_root_valid = root.token.is_some() && root.read("auth/token/lookup-self").is_ok();
+        let admin = admin_name(self.run)?.zip(self.keys.read(PASSWORD)?);
+        let log_in = || admin.as_ref().map(|(name, password)| defaults::log_in(name, password.expose())).transpose();
+        let set = if is_root_valid { root } else { log_in()?.unwrap_or(Set { token: None }) };
+        self.join(&set, &self.nodes[1..], &states[1..], true)?;
+        if is_root_valid {
+            defaults::apply(self.run, &set, states.iter().map(|state| state.disk_free_bytes).min().unwrap_or(0))?;
+            match &admin {
+                Some((name, _)) => {
+                    set.write(&format!("auth/userpass/users/{name}"), &json!({ "token_ttl": "12h", "token_max_ttl": "12h" }))?;
+                    log_in()?;
+                    set.run(&["token", "revoke", "-self"], None)?;
+                }
+                None => drop(Set { token: None }.run(&["login", "-"], set.token.as_ref().map(|token| token.expose().as_str()))?),
+            }
+        }
+        if admin.is_some() {
+            files::remove(&self.keys.0.join(ROOT_TOKEN))?;
+        }
+        Ok(format!(
+            "You are logged in.\n{} has the only copy of its keys. When all sites run, give each key to another person, and delete it there.",
+            self.keys.0.display()
+        ))
+    }
+
+    /// Initializes the first node, and stores its keys. The key of the root authority stays on this computer.
+    fn initialize(&self) -> Result<(), Failure> {
+        let (first, now) = (&self.nodes[0], SystemClock.now());
+        let root = self.folder.authority()?.map_or_else(|| Authority::generate_root(now), Ok)?;
+        self.folder.store_authority(root.certificate(), Some(root.key()))?;
+        self.folder.update_nodes(|_| false, &[ListedNode { url: first.api_url(), site: self.site.to_owned() }])?;
+        let authority = root.generate_intermediate(self.site, std::slice::from_ref(first), now)?;
+        let grant = Grant {
+            ca_pem: root.certificate().to_owned(),
+            certificate: authority.certificate().to_owned(),
+            private_key: authority.key().expose().clone(),
+            config: self.folder.site_config(self.site)?,
+        };
+        let (shares, threshold) = key_counts(self.run)?;
+        let mut flags = vec![format!("-key-shares={shares}"), format!("-key-threshold={threshold}")];
+        flags.extend(admin_name(self.run)?.map(|name| format!("-admin={name}")));
+        self.run.warn(&format!("Initializing {first}"));
+        self.keys.create(&parse(&self.step(first, "initialize", &flags, &json!(grant).to_string())?)?)
+    }
+
+    fn add_site(&self, states: &[MachineState]) -> Result<String, Failure> {
+        let set = Set { token: None };
+        self.join(&set, &self.nodes, states, states[0].stage == Some(Stage::Done))?;
+        defaults::protect(self.run, &set).map(str::to_owned)
+    }
+
+    /// Lets `nodes` join, and unseals them. The invitation is kept until then, because a new site accepts no token for another one.
+    fn join(&self, set: &Set, nodes: &[NodeAddress], states: &[MachineState], has_site: bool) -> Result<(), Failure> {
+        let file = beside(&self.folder, &format!("{}.invitation", self.site));
+        let is_valid = |text: &String| {
+            let expires = Invitation::decode(text).ok().and_then(|invitation| Timestamp::parse_rfc3339(&invitation.expire_time));
+            expires.is_some_and(|expires| expires > SystemClock.now())
+        };
+        let mut pending =
+            Vec::from_iter(nodes.iter().zip(states).filter(|(_, state)| state.stage != Some(Stage::Done)).map(|(node, _)| node));
+        let invitation = match read_if_present(&file)?.filter(is_valid) {
+            Some(text) => {
+                pending = nodes.iter().collect();
+                Secret::new(text)
+            }
+            None if pending.is_empty() => Secret::default(),
+            None => {
+                let addresses = Vec::from_iter(pending.iter().map(ToString::to_string));
+                let args = ["site", "invite", "-format=json", "-ttl=24h"].into_iter().chain(has_site.then_some("-add")).chain([self.site]);
+                let created: serde_json::Value = parse(&set.run(&Vec::from_iter(args.chain(addresses.iter().map(String::as_str))), None)?)?;
+                let text = Secret::new(created["invitation"].as_str().unwrap_or_default().to_owned());
+                files::replace(&file, text.expose(), 0o600, None)?;
+                text
+            }
+        };
+        for node in pending {
+            self.run.warn(&format!("Joining {node}"));
+            self.machines.run(node, &["setup", "-join=-", &format!("-address={node}")], invitation.expose())?;
+        }
+        self.unseal(set, &self.nodes)?;
+        files::remove(&file)
+    }
+
+    /// Prompts for the keys if the folder has none.
+    fn unseal(&self, set: &Set, nodes: &[NodeAddress]) -> Result<(), Failure> {
+        let (shares, nodes) = (self.keys.shares()?, Vec::from_iter(nodes.iter().map(|node| format!("-node={}", node.api_url()))));
+        let args = Vec::from_iter(["operator", "unseal", "-all"].into_iter().chain(nodes.iter().map(String::as_str)));
+        set.run(&args, Some(shares.expose().as_str()).filter(|shares| !shares.is_empty())).map(drop)
+    }
+}
+
+/// Returns a path beside the set's folder, for secrets that operators don't share.
+fn beside(folder: &SetFolder, suffix: &str) -> PathBuf {
+    PathBuf::from(format!("{}-{suffix}", folder.path().components().as_path().display()))
+}
