@@ -95,7 +95,8 @@ fn a_hand_over_keeps_the_key_versions_and_secrets_of_two_abandoned_histories() {
         wait_until_equal(first.active(), second.active());
         ciphertext
     });
-    second.active().put_ok(&format!("{DIVERGENCE}/hand-over"), &second.token, &json!({"all": true}));
+    let (code, response) = second.active().put(&format!("{DIVERGENCE}/hand-over"), &second.token, &json!({"all": true})).unwrap();
+    assert!(code == 400 && response.to_string().contains("1 path(s) have other values from an earlier history"), "{response}");
     for ciphertext in ciphertexts {
         first.active().put_ok("transit/decrypt/app", &root, &json!({"ciphertext": ciphertext}));
     }

@@ -54,8 +54,12 @@ fn check_dr_secondary(meanwhile: impl FnOnce(&Node, &str)) {
     let b = &copy.nodes[0];
     dr::wait_until_equal(a, b);
     assert!(dr::status(b)["diverged_writes"].as_u64() >= Some(3), "{}", dr::status(b));
-    let result =
-        put_eventually(b, &root, &format!("{DR}/secondary/divergence/hand-over"), &json!({"all": true, "dr_operation_token": root}));
+    let hand_over = || b.put(&format!("{DR}/secondary/divergence/hand-over"), &root, &json!({"all": true, "dr_operation_token": root}));
+    let mut result = String::new();
+    wait_until("only the path that both have changed is left", TIMEOUT, || {
+        result = format!("{:?}", hand_over());
+        result.contains("shared/old: it was changed on the primary")
+    });
     assert_eq!(state(), (Some("lost".to_owned()), "after".to_owned(), 403), "{result}");
 }
 

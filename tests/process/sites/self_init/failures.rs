@@ -24,7 +24,7 @@ fn missing_requirements_initialize_nothing() {
     let path = r#"{ eval_source = "env" eval_type = "string" env_var = "LAST_PATH" require_present = true }"#;
     let mut node = single(folder.path(), &format!(r#"initialize "a" {{ request "b" {{ operation = "read" path = {path} }} }}"#));
     for (valid, invalid, expected) in [
-        ("seal \"static\"", "no_seal", "requires auto-unseal"),
+        ("seal \"static\"", "entropy \"seal\"", "requires auto-unseal"),
         ("storage ", "audit \"file\" \"main\" {}\nstorage ", "sys/audit/main"),
         ("/password", "/missing", "cannot read"),
         ("\"env\"", "\"cel\"", "\"cel\" is not supported"),
