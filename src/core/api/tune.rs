@@ -28,8 +28,10 @@ fn mount_of<'a>(api: &MountsApi, call: &Call<'a>) -> (MountClass, &'a str) {
 }
 
 /// Returns the settings.
-pub(super) fn read(api: &MountsApi, call: &Call<'_>, _: &mut Txn) -> Result<Reply, EngineError> {
+pub(super) fn read(api: &MountsApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let (class, path) = mount_of(api, call);
+    // The row is the object of a conditional write.
+    find_row(txn, &call.mount.namespace.id, class, path)?;
     let (router, full) = (api.router()?, mounts::full_path(class, path));
     let built_in = || api.mounts.built_in_at(&call.mount.namespace, &full).filter(|(_, rest)| rest.is_empty()).map(|(mounted, _)| mounted);
     let mounted = router.at(&call.mount.namespace.id, &full).cloned().or_else(built_in);

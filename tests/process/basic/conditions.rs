@@ -1,6 +1,8 @@
 //! Conditional writes through the command line, at a primary and its secondary.
 
 use crate::support::command::run;
+use crate::support::scripted_server::{ScriptedServer, json_response};
+use coffer_testkit::cluster::Cluster;
 use coffer_testkit::cluster::Set;
 
 #[test]
@@ -20,4 +22,28 @@ fn a_tag_of_one_site_is_checked_at_any_other() {
     run(&primary, "write auth/userpass/login/ann password=next", 0);
     run(&primary, &format!("write -if-match= {user} password=other"), 1);
     assert!(run(&secondary, &format!("write -if-absent {user}/password password=other"), 2).contains("Code: 400"));
+}
+
+#[test]
+fn settings_of_mounts_and_namespaces_take_conditions() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(folder.path(), "settings", 1);
+    run(&cluster, "secrets enable kv", 0);
+    let tune = format!("write -if-match={} sys/mounts/kv/tune", run(&cluster, "read -etag sys/mounts/kv/tune", 0).trim());
+    run(&cluster, &format!("{tune} description=first"), 0);
+    assert!(run(&cluster, &format!("{tune} description=second"), 2).contains("was changed"));
+
+    run(&cluster, "namespace create team", 0);
+    let delete = format!("delete -if-match={} sys/namespaces/team", run(&cluster, "read -etag sys/namespaces/team", 0).trim());
+    run(&cluster, "namespace patch -custom-metadata=owner=ann team", 0);
+    assert!(run(&cluster, &delete, 2).contains("was changed"));
+}
+
+#[test]
+fn a_server_that_would_ignore_a_condition_gets_no_write() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(folder.path(), "unused", 1);
+    let server = ScriptedServer::start(|_| json_response(200, &serde_json::json!({ "data": {} })));
+    assert!(run(&cluster, &format!("write -address={} -if-absent kv/a v=1", server.url), 2).contains("nothing was written"));
+    assert!(server.take_requests().iter().all(|request| request.starts_with("GET ")));
 }

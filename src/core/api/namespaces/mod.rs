@@ -57,7 +57,7 @@ static ENDPOINTS: &[Endpoint] = &[
     .reads_mount_table()
     .fields(Fields::Typed(&[KEY]))
     .id("namespaces-unlock-namespace"),
-    Endpoint::new("namespaces/*path", &[Read], "Returns a namespace.", SyncHandler(|api, call, _| api.read(call)))
+    Endpoint::new("namespaces/*path", &[Read], "Returns a namespace.", SyncHandler(NamespacesApi::read))
         .reads_mount_table()
         .id("namespaces-read-namespace"),
     Endpoint::new("namespaces/*path", &[Update], "Creates a namespace.", SyncHandler(NamespacesApi::create))
@@ -169,7 +169,9 @@ impl NamespacesApi {
         Ok(Reply::json(json!({ "keys": key_info.keys().collect::<Vec<_>>(), "key_info": key_info })))
     }
 
-    fn read(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
+    fn read(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+        // The row is the object of a conditional write.
+        stored(txn, &complete(call, name(call)?))?;
         let namespaces = self.context.namespaces()?;
         let entry = namespaces.at(&complete(call, name(call)?));
         Ok(entry.map_or_else(Reply::not_found, |entry| Reply::data(info(&entry.namespace, &entry.row))))

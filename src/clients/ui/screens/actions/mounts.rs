@@ -6,6 +6,7 @@ use serde_json::Value;
 use super::{choices, post};
 use crate::action_form::ActionForm;
 use crate::browser::url;
+use crate::call::ApiCall;
 use crate::input::Input;
 use crate::input::InputKind::{self, Duration, Flag, Line};
 use crate::page_context::{NavSection, PageContext, Screen};
@@ -115,7 +116,8 @@ pub async fn find(what: &str, is_auth: bool, ctx: &PageContext<'_>) -> Option<Ac
             ActionForm { then: if is_auth { "/ui/access/:path" } else { "/ui/secrets/:path" }, ..form }
         }
         "tune" => {
-            let stored = ctx.data(&format!("{base}{name}/tune")).await.unwrap_or_default();
+            let present = ctx.tagged(&ApiCall::read(format!("{base}{name}/tune"))).await;
+            let stored = present.data.clone().unwrap_or_default();
             let input = |name: &'static str, label: &'static str, kind: InputKind| {
                 let text = Input::text_of(&kind, stored.get(name).unwrap_or(&Value::Null));
                 Input::new(name, label, kind).stored(text)
@@ -123,6 +125,7 @@ pub async fn find(what: &str, is_auth: bool, ctx: &PageContext<'_>) -> Option<Ac
             let visibility = choices(&[("", "hidden"), ("unauth", "to anyone"), ("hidden", "hidden from everybody")]);
             let inputs = vec![
                 path.stored(name.clone()).fixed(),
+                present.input(),
                 input("description", "Description", Line),
                 input("default_lease_ttl", "Default lease TTL", Duration).help("In seconds, or a duration such as 12h."),
                 input("max_lease_ttl", "Maximum lease TTL", Duration),
