@@ -136,6 +136,13 @@ groups:
         annotations:
           summary: "An audit device at {{ $labels.site }} fails. Without a working device, requests are rejected"
           runbook: docs/runbooks/findings.md#audit_device_failing
+      - alert: CofferProtectionLowered
+        expr: max by (set) (coffer_health_finding{finding="protection_lowered"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The set has less protection than intended"
+          runbook: docs/runbooks/findings.md#protection_lowered
       - alert: CofferReloadFailed
         expr: max by (set, site, node) (coffer_health_finding{finding="reload_failed"}) == 1
         for: 5m

@@ -125,6 +125,7 @@ const CONFIG: Fields = Fields::Typed(&[&[
     Field::new("mount_durability", FieldType::Map, "Stronger levels for shared mounts, such as team/pki/=sync-strict. Replaces all of them."),
     Field::new("max_staleness", FieldType::Duration, "Age of its shared data at which a secondary refuses requests; 0 for no limit.")
         .with_default("0"),
+    Field::new("intended", FieldType::Flag, "Stores the resulting protection as the intended one, so that less is a finding. false forgets it."),
     Field::new("portable", FieldType::Flag, "Whether new tokens, leases and certificates of shared mounts outlive their site.")
         .with_default("false"),
     Field::new("mount_portable", FieldType::Map, "Exceptions to portable for shared mounts, such as auth/ops/=false. Replaces all of them."),

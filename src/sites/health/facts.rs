@@ -152,6 +152,8 @@ pub struct Settings {
     pub history: bool,
     /// The number of enabled audit devices.
     pub audit_devices: usize,
+    /// The intended settings that are not in force, as fields of `sys/replication/config`.
+    pub unmet_intent: Vec<String>,
 }
 
 /// Background work that needs an operator.

@@ -98,6 +98,8 @@ kinds! {
     DiskFull = "disk_full",
     /// An audit device fails.
     AuditDeviceFailing = "audit_device_failing",
+    /// The set has less protection than its operator has intended.
+    ProtectionLowered = "protection_lowered",
     /// A node could not load its configuration or certificate again.
     ReloadFailed = "reload_failed",
     /// A cluster with auto-unseal has no recovery keys.

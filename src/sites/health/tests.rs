@@ -17,8 +17,14 @@ fn site(id: &str, state: SiteState, voters: usize) -> Site {
         process: Some(Process { release: "1".into(), now_ms: NOW_MS, machine: machine.clone(), ..Process::default() }),
         ..Node::default()
     };
-    let settings =
-        Settings { durability: "sync-strict".into(), auto_failover: true, portable_tokens: true, history: true, audit_devices: 2 };
+    let settings = Settings {
+        durability: "sync-strict".into(),
+        auto_failover: true,
+        portable_tokens: true,
+        history: true,
+        audit_devices: 2,
+        ..Settings::default()
+    };
     let backup = Backup { name: "daily".into(), follows_primary: true, interval_ms: DAY_MS, ..Backup::default() };
     Site {
         id: id.into(),
@@ -91,6 +97,10 @@ fn each_fault_has_its_findings_and_no_others() {
         (|set| set.sites[0].nodes[0].process.as_mut().unwrap().lacks_audit_fallback = true, &[Kind::AuditIncomplete]),
         (|set| process(set).machine.unknown_keys = vec!["uii at a.hcl:1".into()], &[Kind::UnknownSetting]),
         (|set| set.sites[0].nodes[0].process.as_mut().unwrap().lacks_recovery_keys = true, &[Kind::NoRecoveryKeys]),
+        (
+            |set| set.sites.iter_mut().flat_map(|site| &mut site.settings).for_each(|of| of.unmet_intent = vec!["portable=true".into()]),
+            &[Kind::ProtectionLowered],
+        ),
         (|set| process(set).reload_error = Some("a.hcl:1: is no HCL".into()), &[Kind::ReloadFailed]),
         (|set| process(set).renewal_error = Some("no authority".into()), &[Kind::CertificateExpires]),
         (|set| process(set).machine.certificates = soon("listener"), &[Kind::CertificateExpires]),

@@ -45,6 +45,9 @@ impl Replication {
         let before = ReplicationConfig::read(&mut txn)?.unwrap_or_default();
         let mut config = self.updated_config(call, before.clone())?;
         let join_secret = self.update_failover(call, &mut config.failover).await?;
+        if let Some(is_intended) = call.data().flag("intended")? {
+            config.intent = is_intended.then(|| config.protection());
+        }
         if config.has_lossy_failover() && self.mount_levels(&config)?.values().any(|level| *level == Durability::SyncStrict) {
             return Err(cannot(STRICT_MOUNT));
         }

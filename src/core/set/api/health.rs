@@ -104,6 +104,7 @@ impl Replication {
             durability: policy.config.durability.to_string(),
             auto_failover: self.gate.has_auto_failover(),
             portable_tokens: policy.config.portable.is_in_use(),
+            unmet_intent: policy.config.unmet_intent(),
             ..Settings::default()
         }
     }

@@ -29,9 +29,39 @@ pub struct ReplicationConfig {
     /// Portable tokens, leases and certificates.
     #[serde(skip_serializing_if = "PortableSettings::is_default")]
     pub portable: PortableSettings,
+    /// The protection that the operator wants. No server acts on it: less is a finding.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub intent: Option<Protection>,
+}
+
+/// The settings with which a set survives the loss of a site.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Protection {
+    /// The level of all writes.
+    pub durability: Durability,
+    /// Whether automatic failover is on.
+    pub auto_failover: bool,
+    /// Whether new tokens are portable.
+    pub portable: bool,
 }
 
 impl ReplicationConfig {
+    /// Returns the protection that is in force.
+    pub(crate) fn protection(&self) -> Protection {
+        Protection { durability: self.durability, auto_failover: self.failover.group.is_some(), portable: self.portable.is_in_use() }
+    }
+
+    /// Returns the intended settings that are not in force, as fields of a write.
+    pub(crate) fn unmet_intent(&self) -> Vec<String> {
+        let (Some(intent), actual) = (self.intent, self.protection()) else { return Vec::new() };
+        let unmet = [
+            (intent.durability > actual.durability).then(|| format!("durability={}", intent.durability)),
+            (intent.auto_failover && !actual.auto_failover).then(|| "auto_failover=true".to_owned()),
+            (intent.portable && !actual.portable).then(|| "portable=true".to_owned()),
+        ];
+        unmet.into_iter().flatten().collect()
+    }
+
     /// Reads the settings. On a primary, its own row prevails: restoring a backup must not weaken a guarantee.
     pub(crate) fn read(txn: &mut Txn) -> Result<Option<Self>, BarrierError> {
         let is_copy = txn.reader().role().is_secondary() || txn.reader().dr_role().is_secondary();

@@ -35,6 +35,16 @@ pub(super) fn check(set: &Set, findings: &mut Findings) {
         check_link(set, site, findings);
         check_work(site, set.now_ms, findings);
     }
+    if let Some(unmet) = set.settings().map(|settings| settings.unmet_intent.join(" ")).filter(|unmet| !unmet.is_empty()) {
+        let advice = format!("Restore it: `coffer write sys/replication/config {unmet}`. To accept less, write `intended=true` there.");
+        findings.add(
+            Kind::ProtectionLowered,
+            Warning,
+            Subject::Set,
+            format!("The set has less protection than intended: {unmet}."),
+            advice,
+        );
+    }
     if let Some(obstacle) = set.sites.iter().find_map(|site| site.failover_obstacle.as_ref()) {
         let message = format!("The loss of the primary would not be repaired automatically: {obstacle}.");
         findings.add(Kind::FailoverNotReady, Warning, Subject::Set, message, advice_for_failover(set));

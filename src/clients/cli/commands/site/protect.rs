@@ -42,7 +42,7 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
     })?;
     let durability = durability_for(items(&topology["members"]), has_witness)
         .map_err(|reason| Failure::remote(format!("{reason}\nNothing was changed.")))?;
-    let mut request = json!({ "durability": durability, "auto_failover": true, "portable": true, "dry_run": true });
+    let mut request = json!({ "durability": durability, "auto_failover": true, "portable": true, "intended": true, "dry_run": true });
     if let Some(priority) = run.text("priority") {
         request["failover_priority"] = priority.into();
     }

@@ -45,7 +45,7 @@ pub(super) fn protect(run: &Invocation, set: &Set) -> Result<&'static str, Failu
         }
         _ => {
             if set.read(CONFIG)?["durability"] == "async" {
-                set.write(CONFIG, &json!({ "durability": "sync" }))?;
+                set.write(CONFIG, &json!({ "durability": "sync", "intended": true }))?;
             }
             Ok("Writes wait for a second site while one is in sync. For automatic failover, add a third site, or run `site protect`.")
         }
