@@ -73,11 +73,13 @@ pub struct Group {
 pub const GROUPS: &[Group] = &[
     Group { name: "audit", summary: "Interact with audit devices" },
     Group { name: "auth", summary: "Interact with auth methods" },
+    Group { name: "backup", summary: "Save, list, verify and restore snapshots" },
     Group { name: "events", summary: "Interact with events" },
     Group { name: "kv", summary: "Interact with key-value storage" },
     Group { name: "kv metadata", summary: "Interact with the metadata of keys" },
     Group { name: "lease", summary: "Interact with leases" },
     Group { name: "namespace", summary: "Interact with namespaces" },
+    Group { name: "node", summary: "Add, replace and remove the machines of a site" },
     Group { name: "operator", summary: "Run and repair a cluster" },
     Group { name: "operator raft", summary: "Interact with the Raft cluster" },
     Group { name: "operator raft snapshot", summary: "Save and restore snapshots" },

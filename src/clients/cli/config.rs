@@ -29,6 +29,7 @@ pub const HTTP_FLAGS: &[Flag] = &[
         "address",
         "URL of the server or unix://PATH, or those of several sites with commas between them. VAULT_ADDR; default: the nodes in COFFER_SET, or https://127.0.0.1:8200.",
     ),
+    Flag::text("site", "Call the nodes of this site in COFFER_SET, instead of an address. With -all, only those nodes."),
     Flag::text("agent-address", "Address of an agent. Has priority over -address. VAULT_AGENT_ADDR."),
     Flag::text("ca-cert", "PEM file with the certificates to trust. VAULT_CACERT."),
     Flag::text("ca-path", "Folder of PEM files to trust. VAULT_CAPATH."),
@@ -235,15 +236,23 @@ impl Connection {
     /// If a setting is invalid, or a header is reserved.
     pub fn read(parsed: &Parsed) -> Result<Self, Failure> {
         const ADDRESSES: [(&str, &str); 2] = [("agent-address", "AGENT_ADDR"), ("address", "ADDR")];
-        let Ok(folder) = SetFolder::locate() else { return Self::gather(parsed, &ADDRESSES, &ServerInFile::default()) };
+        let site = parsed.text("site");
+        if let Some((flag, _)) = ADDRESSES.iter().find(|(flag, _)| site.is_some() && parsed.has(flag)) {
+            return Err(Failure::local(format!("-site and -{flag} exclude each other")));
+        }
+        let addresses: &[(&str, &str)] = if site.is_some() { &[] } else { &ADDRESSES };
         let is_given =
-            |(flag, name): &(&str, &str)| parsed.text(flag).is_some_and(|value| !value.is_empty()) || environment(name).is_some();
+            addresses.iter().any(|(flag, name)| parsed.text(flag).is_some_and(|value| !value.is_empty()) || environment(name).is_some());
+        let folder = match SetFolder::locate() {
+            Err(_) if site.is_none() => return Self::gather(parsed, addresses, &ServerInFile::default()),
+            folder => folder?,
+        };
         // A damaged list must not block commands that name their server.
-        let nodes = folder.nodes().or_else(|failure| if ADDRESSES.iter().any(is_given) { Ok(Vec::new()) } else { Err(failure) })?;
+        let nodes = folder.nodes_of(site).or_else(|failure| if is_given { Ok(Vec::new()) } else { Err(failure) })?;
         let urls = Vec::from_iter(nodes.iter().take(SITES_MAX).map(|node| node.url.as_str()));
         let defaults = ServerInFile { address: (!urls.is_empty()).then(|| urls.join(",")), ..ServerInFile::default() };
-        let mut connection = Self::gather(parsed, &ADDRESSES, &defaults)?;
-        if let Some(first) = nodes.first().filter(|first| !first.site.is_empty() && !ADDRESSES.iter().any(is_given)) {
+        let mut connection = Self::gather(parsed, addresses, &defaults)?;
+        if let Some(first) = nodes.first().filter(|first| !first.site.is_empty() && !is_given) {
             let cluster = Vec::from_iter(nodes.iter().filter(|node| node.site == first.site).map(|node| node.url.as_str()));
             connection.sites = Arc::new(connection.sites.with_first_cluster(&cluster));
         }
@@ -270,6 +279,9 @@ impl Connection {
     /// # Errors
     /// See [`Connection::read`].
     pub fn of_agent(parsed: &Parsed, file: &ServerInFile) -> Result<Self, Failure> {
+        if parsed.has("site") {
+            return Err(Failure::local("-site doesn't apply here: name the addresses, as `site config proxy` does"));
+        }
         Self::gather(parsed, &[("address", "ADDR")], file)
     }
 

@@ -2,6 +2,7 @@
 //!
 //! Only commands of the operator write the list. A response of a server never adds to it, because key shares go to its nodes.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use super::config::server_url;
@@ -30,13 +31,13 @@ pub struct ListedNode {
 #[derive(Clone, Debug)]
 pub struct SetFolder(PathBuf);
 
-/// Returns the confirmed URLs of all nodes.
+/// Returns the confirmed URLs of the nodes of `site`, or of all sites.
 ///
 /// # Errors
 /// If the list is missing, empty or invalid.
-pub fn nodes() -> Result<Vec<String>, Failure> {
+pub fn nodes(site: Option<&str>) -> Result<Vec<String>, Failure> {
     let folder = SetFolder::locate()?;
-    let nodes = folder.nodes()?;
+    let nodes = folder.nodes_of(site)?;
     if nodes.is_empty() {
         let file = folder.0.join(NODES);
         return Err(Failure::local(format!("{} lists no nodes: write a line `URL # SITE` for the API of each node", file.display())));
@@ -75,6 +76,21 @@ impl SetFolder {
                 nodes.push(node);
             }
         }
+        Ok(nodes)
+    }
+
+    /// Returns the confirmed nodes of `site`, or of all sites.
+    ///
+    /// # Errors
+    /// If the list is invalid, or lacks `site`.
+    pub fn nodes_of(&self, site: Option<&str>) -> Result<Vec<ListedNode>, Failure> {
+        let mut nodes = self.nodes()?;
+        let Some(site) = site else { return Ok(nodes) };
+        let sites = BTreeSet::from_iter(nodes.iter().map(|node| node.site.clone()).filter(|site| !site.is_empty()));
+        if !sites.contains(site) {
+            return Err(Failure::local(format!("{} has no site {site:?}, only {sites:?}", self.0.join(NODES).display())));
+        }
+        nodes.retain(|node| node.site == site);
         Ok(nodes)
     }
 

@@ -148,12 +148,19 @@ const SCRIPT: &str = "
     2 site drill none
     2 site invite list
     2 site invite revoke none
+    1 node add eu
+    1 node remove none
+    1 node replace old new
     1 site create
     1 site invite
     1 site remove
     1 site replace
     1 site replace-authority
     1 site renew
+    1 site root-token eu
+    1 site config proxy
+    0 backup save saved.snap
+    0 backup list
     0 operator step-down
     0 operator seal
     1 operator unseal
@@ -161,7 +168,7 @@ const SCRIPT: &str = "
 
 /// These run until they are stopped, or send a stream, which the proxy can't pass. Each has tests of its own.
 const NOT_RUN: &str = "agent, proxy, server, witness, monitor, debug, events subscribe, operator raft snapshot load, \
-                       operator raft snapshot restore, operator raft snapshot verify";
+                       operator raft snapshot restore, operator raft snapshot verify, backup restore, backup verify";
 
 /// Requests without which a command still does all of its work: a patch is read and written, an undo sends its pages instead of starting
 /// a job, and a check needs no certificate to recognize its mount.

@@ -12,6 +12,11 @@ mod haproxy {
     mod netns {
         mod shipped;
     }
+    mod prometheus {
+        mod wget {
+            mod printed;
+        }
+    }
 }
 mod moto {
     mod agent_clouds {

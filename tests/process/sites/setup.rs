@@ -4,92 +4,12 @@ mod create;
 
 use std::fs;
 
-use tempfile::TempDir;
-
 use crate::support::TIMEOUT;
-use crate::support::machines::{Machine, ssh_function};
-use crate::support::manual::{bash, shows};
+use crate::support::machines::EXEC;
+use crate::support::operator::Operator;
 use coffer_authority::{Authority, NODE_LIFE, NodeAddress, NodeCertificate};
 use coffer_testkit::wait_until;
 use coffer_types::{Clock as _, Secret, SystemClock, Timestamp};
-
-const FUNCTIONS: &str = r#"
-join() { ssh $1 sudo coffer setup -join=- -address=$1 -timeout=2m "${@:3}" <$2; }
-unseal() { coffer operator unseal -address=$1 "$(sed -n 's/^Unseal Key 1: //p' keys)"; }
-login() { sed -n 's/^Password of admin: //p' keys | coffer login -method=userpass "$@" username=admin; }
-"#;
-const STATIC_SEAL: &str = "seal \"static\" {\n  current_key_id = \"one\"\n  current_key = \"file://KEY_FILE\"\n}\n";
-
-struct Operator {
-    machines: Vec<Machine>,
-    home: TempDir,
-}
-
-impl Operator {
-    fn new(machines: usize) -> Self {
-        let home = tempfile::tempdir().unwrap();
-        let key_file = home.path().join("seal.key");
-        fs::write(&key_file, "5a".repeat(32)).unwrap();
-        fs::write(home.path().join("seal.hcl"), STATIC_SEAL.replace("KEY_FILE", &key_file.display().to_string())).unwrap();
-        Self { machines: Vec::from_iter((0..machines).map(|_| Machine::new(home.path()))), home }
-    }
-
-    /// Sets up `$m0` as the site `eu`, and logs in.
-    fn with_first_node(machines: usize, flags: &str) -> Self {
-        let operator = Self::new(machines);
-        operator.run(&format!(
-            "ssh $m0 sudo coffer setup -site=eu -address=$m0 -admin=admin -key-shares=1 {flags} >keys
-             mv $d0/.config . && login"
-        ));
-        operator
-    }
-
-    fn attempt(&self, commands: &str) -> (bool, String) {
-        let variable =
-            |(number, machine): (usize, &Machine)| format!("m{number}={} d{number}={}\n", machine.address, machine.folder.display());
-        let variables: String = self.machines.iter().enumerate().map(variable).collect();
-        let script = format!("exec 2>&1\nset -eo pipefail\n{}{FUNCTIONS}{variables}{commands}", ssh_function(self.home.path()));
-        let result = bash(self.home.path(), &script);
-        (result.status.success(), String::from_utf8_lossy(&result.stdout).into_owned())
-    }
-
-    #[track_caller]
-    fn run(&self, commands: &str) -> String {
-        let (is_success, output) = self.attempt(commands);
-        assert!(is_success, "{commands}\n{output}");
-        output
-    }
-
-    #[track_caller]
-    fn prints(&self, commands: &str, expected: &str) {
-        let output = self.run(commands);
-        assert!(shows(&output, expected), "{commands}\nexpected: {expected}\n{output}");
-    }
-
-    #[track_caller]
-    fn fails(&self, commands: &str, expected: &str) {
-        let (is_success, output) = self.attempt(commands);
-        assert!(!is_success && shows(&output, expected), "{commands}\nexpected: {expected}\n{output}");
-    }
-
-    #[track_caller]
-    fn eventually(&self, commands: &str, expected: &str) {
-        let mut output = String::new();
-        let result = coffer_testkit::wait_for(commands, TIMEOUT, || {
-            output = self.attempt(commands).1;
-            shows(&output, expected).then_some(())
-        });
-        assert!(result.is_ok(), "{commands}\nexpected: {expected}\n{output}");
-    }
-
-    #[track_caller]
-    fn check_untouched(&self, machine: usize) {
-        self.run(&format!(
-            "test ! -e $d{machine}/data; cmp $d{machine}/etc/coffer.hcl {}/deploy/package/coffer.hcl",
-            coffer_testkit::checkout().display()
-        ));
-    }
-}
 
 #[test]
 fn nodes_with_auto_unseal_may_all_start_at_once() {
@@ -117,15 +37,15 @@ fn commands_for_a_cluster_work_without_its_first_node_and_the_manual_replaces_th
     operator.run("join $m2 eu -include=seal.hcl");
     let voters = "coffer operator raft list-peers | grep -c true | sed 's/^/voters: /'";
     operator.eventually(voters, "voters: 3");
-    operator.run("coffer operator raft list-peers | awk '/leader/ { print $1 }' >lost; ssh $m0 sudo systemctl stop coffer");
+    operator.run("ssh $m0 sudo systemctl stop coffer");
     operator.eventually(
         "coffer operator raft snapshot save backup.snap; coffer operator raft snapshot verify backup.snap && echo intact",
         "intact",
     );
     operator.fails("coffer operator raft list-peers -address=$m0", "connection refused");
 
-    let examples =
-        [("https://10.0.1.2:8200", "$m1"), ("10.0.1.1", "$(cat lost)"), ("-join=-", "-include=seal.hcl -join=-"), ("10.0.1.4", "$m3")];
+    operator.run("cp seal.hcl .config/coffer/set/eu.hcl");
+    let examples = [("10.0.1.1", &*format!("{EXEC} $m0")), ("10.0.1.4", "$m3")];
     operator.run(&crate::support::manual::page_blocks("tasks/setup", &examples)[0]);
     operator.eventually(voters, "voters: 3");
 }
@@ -267,6 +187,10 @@ fn nodes_renew_their_certificates_and_the_operator_renews_an_expired_one() {
     operator.fails("coffer site renew 127.0.0.2 $d1/data/api.crt", "is not among the nodes");
     operator.run("coffer site renew $m1 - <$d1/data/api.crt >new.crt; cp new.crt $d1/data/api.crt; ssh $m1 sudo systemctl restart coffer");
     operator.eventually("unseal $m1", "Sealed false");
+
+    restart_aged(1, NODE_LIFE.0 + 60);
+    operator.prints(&format!("coffer site renew -all {EXEC}"), "still valid … renewed");
+    operator.prints("unseal $m1", "Sealed false");
 }
 
 #[test]

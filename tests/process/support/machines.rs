@@ -18,6 +18,7 @@ const SSH: &str = r#"ssh() {
   shift 2
   set -- "${@//\/var\/lib\/coffer/$machine/data}"
   set -- "${@/#\/root/$machine}"
+  [[ "$*" != *-step=* ]] || set -- "$@" -reload="sh $MACHINES/unit $machine reload"
   case "$1 $2" in
     "coffer setup") HOME=$machine "$@" -config=$machine/etc/coffer.hcl -data=$machine/data -exec="${START:-sh $MACHINES/unit $machine restart}" ;;
     "systemctl stop") sh $MACHINES/unit $machine stop ;;
@@ -46,6 +47,7 @@ pub fn ssh_function(folder: &Path) -> String {
 
 /// The flags with which `site create` reaches these machines, and those that replace the package's folders in a new set.
 pub const CREATE: &str = r#"site create -exec="bash $MACHINES/ssh {address} sudo coffer""#;
+pub const EXEC: &str = r#"-exec="bash $MACHINES/ssh {address} sudo coffer""#;
 pub const NEW_SET: &str = "-new -audit-file=$HOME/audit.log -backup-folder=$HOME/backups";
 
 impl Machine {
@@ -83,8 +85,12 @@ impl Drop for Machine {
 
 /// Kills the server, as a crash of the machine would.
 fn serve_request(server: &mut Process, folder: &Path) {
-    for request in ["stop", "restart"].into_iter().filter(|request| folder.join(request).exists()) {
-        server.kill();
+    for request in ["stop", "restart", "reload"].into_iter().filter(|request| folder.join(request).exists()) {
+        if request == "reload" {
+            server.signal(nix::sys::signal::Signal::SIGHUP);
+        } else {
+            server.kill();
+        }
         if request == "restart" {
             let mut command = server.command(&program());
             server.start(command.without_cloud().arg("server").arg(format!("-config={}", folder.join("etc/coffer.hcl").display())));

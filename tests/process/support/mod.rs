@@ -30,6 +30,7 @@ pub mod namespaces;
 pub mod oidc;
 pub mod openbao;
 pub mod operations;
+pub mod operator;
 pub mod page;
 pub mod pair;
 pub mod plaintext_scanner;

@@ -5,6 +5,7 @@
 mod agent;
 mod audit;
 mod auth;
+mod backup;
 mod data;
 mod debug;
 mod drill;
@@ -52,6 +53,7 @@ pub const TABLES: &[&[Command]] = &[
     agent::COMMANDS,
     audit::COMMANDS,
     auth::COMMANDS,
+    backup::COMMANDS,
     data::COMMANDS,
     debug::COMMANDS,
     drill::COMMANDS,
@@ -99,6 +101,7 @@ pub const TABLES: &[&[Command]] = &[
     setup::COMMANDS,
     shell::COMMANDS,
     site::COMMANDS,
+    site::NODE_COMMANDS,
     ssh::COMMANDS,
     status::COMMANDS,
     token::COMMANDS,

@@ -58,7 +58,7 @@ pub fn confirmed_nodes(run: &Invocation, client: &Client) -> Result<Vec<NodeClie
     if client.connection().skip_verify {
         return Err(Failure::local("unseal keys go only to verified nodes: use -ca-cert instead of -tls-skip-verify or VAULT_SKIP_VERIFY"));
     }
-    let urls = if run.parsed.has("node") { run.parsed.list("node").to_vec() } else { listed_nodes()? };
+    let urls = if run.parsed.has("node") { run.parsed.list("node").to_vec() } else { listed_nodes(run.text("site"))? };
     let mut nodes: Vec<NodeClient> = Vec::new();
     for url in urls {
         let node = NodeClient::new(client, &url)?;
@@ -70,8 +70,8 @@ pub fn confirmed_nodes(run: &Invocation, client: &Client) -> Result<Vec<NodeClie
 }
 
 /// Returns the URLs in the set's folder. A set that has TLS must have it at all of them.
-fn listed_nodes() -> Result<Vec<String>, Failure> {
-    let urls = set_folder::nodes()?;
+fn listed_nodes(site: Option<&str>) -> Result<Vec<String>, Failure> {
+    let urls = set_folder::nodes(site)?;
     let has_tls = SetFolder::locate()?.ca_cert().is_some() || urls.iter().any(|url| url.starts_with("https://"));
     match urls.iter().find(|url| has_tls && !url.starts_with("https://")) {
         Some(url) => Err(Failure::local(format!(

@@ -205,7 +205,8 @@ fn decode(run: &Invocation, encoded: &str) -> Outcome {
     Ok(Ending::Complete)
 }
 
-fn open(encoded: &str, otp: &str) -> Result<String, String> {
+/// Decodes a generated token with its one-time password.
+pub fn open(encoded: &str, otp: &str) -> Result<String, String> {
     let trimmed = encoded.trim();
     let bytes = STANDARD_NO_PAD.decode(trimmed).or_else(|_| STANDARD.decode(trimmed)).map_err(|error| error.to_string())?;
     if bytes.len() != otp.len() {

@@ -21,43 +21,45 @@ use crate::prompt;
 use coffer_snapshot::{SnapshotOrigin, check};
 use serde_json::Value;
 
-pub const COMMANDS: &[Command] = &[
-    Command {
-        name: "operator raft snapshot save",
-        summary: "Save a snapshot to a file",
-        arguments: "FILE",
-        examples: &["operator raft snapshot save raft.snap"],
-        flags: &[DR_TOKEN],
-        prints: OutputKind::Text,
-        run: save,
-    },
-    Command {
-        name: "operator raft snapshot verify",
-        summary: "Decrypt every row of a snapshot, and change nothing",
-        arguments: "FILE",
-        examples: &["operator raft snapshot verify raft.snap", "operator raft snapshot verify -offline raft.snap"],
-        flags: &[Flag::switch("offline", "Use the unseal or recovery keys instead of a server. This also proves the keys.")],
-        prints: OutputKind::Format,
-        run: verify,
-    },
-    Command {
-        name: "operator raft snapshot restore",
-        summary: "Restore a snapshot from a file",
-        arguments: "FILE",
-        examples: &["operator raft snapshot restore raft.snap", "operator raft snapshot restore -force -hold raft.snap"],
-        flags: &[
-            Flag::switch("force", "Permit a snapshot of another cluster. Afterwards, the unseal keys of that cluster apply.").or("f"),
-            Flag::switch(
-                "hold",
-                "Revoke no leases and rotate no credentials afterwards, for an inspection. With -hold=false, another cluster's leases expire at once.",
-            ),
-            Flag::switch("exact", "Also bring back tokens, secret IDs and certificates that were revoked since, and forget newer leases."),
-            Flag::switch("skip-snapshot", "Do not save the present state first."),
-        ],
-        prints: OutputKind::Text,
-        run: restore,
-    },
-];
+pub const COMMANDS: &[Command] = &[SAVE, VERIFY, RESTORE];
+
+pub const SAVE: Command = Command {
+    name: "operator raft snapshot save",
+    summary: "Save a snapshot to a file",
+    arguments: "FILE",
+    examples: &["operator raft snapshot save raft.snap"],
+    flags: &[DR_TOKEN],
+    prints: OutputKind::Text,
+    run: save,
+};
+
+pub const VERIFY: Command = Command {
+    name: "operator raft snapshot verify",
+    summary: "Decrypt every row of a snapshot, and change nothing",
+    arguments: "FILE",
+    examples: &["operator raft snapshot verify raft.snap", "operator raft snapshot verify -offline raft.snap"],
+    flags: &[Flag::switch("offline", "Use the unseal or recovery keys instead of a server. This also proves the keys.")],
+    prints: OutputKind::Format,
+    run: verify,
+};
+
+pub const RESTORE: Command = Command {
+    name: "operator raft snapshot restore",
+    summary: "Restore a snapshot from a file",
+    arguments: "FILE",
+    examples: &["operator raft snapshot restore raft.snap", "operator raft snapshot restore -force -hold raft.snap"],
+    flags: &[
+        Flag::switch("force", "Permit a snapshot of another cluster. Afterwards, the unseal keys of that cluster apply.").or("f"),
+        Flag::switch(
+            "hold",
+            "Revoke no leases and rotate no credentials afterwards, for an inspection. With -hold=false, another cluster's leases expire at once.",
+        ),
+        Flag::switch("exact", "Also bring back tokens, secret IDs and certificates that were revoked since, and forget newer leases."),
+        Flag::switch("skip-snapshot", "Do not save the present state first."),
+    ],
+    prints: OutputKind::Text,
+    run: restore,
+};
 
 /// Interval of progress updates.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);

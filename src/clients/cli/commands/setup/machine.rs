@@ -21,6 +21,7 @@ use coffer_types::{Clock, Secret, SystemClock, hcl};
 const CONFIG_DEFAULT: &str = "/etc/coffer/coffer.hcl";
 const DATA_DEFAULT: &str = "/var/lib/coffer";
 const START_DEFAULT: &str = "systemctl enable --quiet coffer && systemctl restart coffer";
+const RELOAD_DEFAULT: &str = "systemctl reload coffer";
 const USER_DEFAULT: &str = "coffer";
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(600);
 /// The only configuration that `setup` replaces without having written it.
@@ -67,6 +68,7 @@ pub struct Machine {
     /// Text of `-include`.
     pub included: Option<String>,
     pub start_command: String,
+    pub reload_command: String,
     pub timeout: Duration,
     /// The server's user, unless that is the caller.
     owner: Option<Owner>,
@@ -105,6 +107,7 @@ impl Machine {
             has_own_certificate: run.parsed.has("tls-cert-file"),
             included,
             start_command: exec.unwrap_or(START_DEFAULT).to_owned(),
+            reload_command: run.text("reload").unwrap_or(RELOAD_DEFAULT).to_owned(),
             timeout: run.parsed.time("timeout").map_or(TIMEOUT_DEFAULT, |timeout| timeout.duration()),
             owner: user.map(owner_of).transpose()?.flatten(),
         })

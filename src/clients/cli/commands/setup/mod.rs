@@ -7,7 +7,8 @@ mod config_file;
 mod first;
 mod join;
 mod machine;
-mod server;
+mod repair;
+pub(super) mod server;
 pub mod steps;
 
 pub(super) use first::{admin_name, key_counts};
@@ -54,7 +55,8 @@ pub const COMMANDS: &[Command] = &[Command {
             "Shell command that starts the server, or restarts it if it runs. Default: systemctl enables and restarts the unit coffer.",
         ),
         Flag::time("timeout", "Time limit of each wait, for this node or for the first one of its site. Default: 10m."),
-        Flag::text("step", "With -site: the part that `site create` needs of this machine: check, initialize or confirm."),
+        Flag::text("step", "With -site: the part that a `site` command needs of this machine. Not for people."),
+        Flag::text("reload", "With -step: shell command that sends SIGHUP to the server. Default: systemctl reload coffer."),
         Flag::switch("dry-run", "Run all checks, print the configuration, and change nothing."),
         Flag::text("format", "Output format: table, json or yaml. VAULT_FORMAT; default table."),
     ],
@@ -66,6 +68,9 @@ const FIRST_NODE_FLAGS: [&str; 6] = ["site", "step", "key-shares", "key-threshol
 
 fn run(run: &mut Invocation) -> Outcome {
     run.expect_args(0, 0)?;
+    if run.parsed.has("reload") && !run.parsed.has("step") {
+        return Err(Failure::local("-reload requires -step"));
+    }
     match (run.text("join"), run.text("site")) {
         (Some(source), _) => match FIRST_NODE_FLAGS.iter().find(|flag| run.parsed.has(flag)) {
             Some(flag) => Err(Failure::local(format!("-{flag} applies only to the first node of a set, not to -join"))),

@@ -41,6 +41,16 @@ pub fn probe(client: &Client, path: &str) -> Result<Value, String> {
     status.map_err(|error| Vec::from_iter(error.to_string().split_whitespace()).join(" "))
 }
 
+/// Runs a command that controls the server. `effect` completes "The server has not".
+pub fn shell(command: &str, effect: &str) -> Result<(), Failure> {
+    // Standard output is reserved for the keys.
+    let status = Command::new("/bin/sh").args(["-c", command]).stdin(Stdio::null()).stdout(std::io::stderr()).status();
+    match status.map_err(|error| Failure::local(format!("cannot run /bin/sh: {error}")))? {
+        status if status.success() => Ok(()),
+        status => Err(Failure::local(format!("The server has not {effect} ({status}). See its log, and run this command again."))),
+    }
+}
+
 impl<'a> LocalServer<'a> {
     pub fn new(run: &'a Invocation, machine: &'a Machine, ca_pem: Option<&str>) -> Result<Self, Failure> {
         Ok(Self { run, machine, client: pinned_client(&machine.address.api_url(), ca_pem)? })
@@ -77,12 +87,7 @@ impl<'a> LocalServer<'a> {
     pub fn restart(&self) -> Result<Value, Failure> {
         let command = &self.machine.start_command;
         self.run.warn(&format!("Starting the server: {command}"));
-        // Standard output is reserved for the keys.
-        let status = Command::new("/bin/sh").args(["-c", command]).stdin(Stdio::null()).stdout(std::io::stderr()).status();
-        let status = status.map_err(|error| Failure::local(format!("cannot run /bin/sh: {error}")))?;
-        if !status.success() {
-            return Err(Failure::local(format!("The server has not started ({status}). See its log, and run this command again.")));
-        }
+        shell(command, "started")?;
         let incomplete = self.machine.data_folder.join(INCOMPLETE_CLUSTER_FILE);
         self.wait_until("the server has started", || {
             if incomplete.exists() { Err("it still has the cluster of an interrupted setup".to_owned()) } else { self.seal_status() }

@@ -1,4 +1,4 @@
-//! `setup -step`: what `site create` runs on a machine. Input and output are JSON.
+//! `setup -step`: what the `site` commands run on a machine. Secrets pass through standard input and output.
 //!
 //! A first node keeps its cluster only after `confirm`, which follows when the operator's disk has the keys. Until then, the next
 //! `initialize` discards the empty cluster. So no interruption leaves data without keys.
@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::machine::{Machine, Progress, Stage};
 use super::server::LocalServer;
-use super::{config_file, first};
+use super::{config_file, first, repair};
 use crate::commands::site::texts;
 use crate::failure::{Ending, Failure, Outcome};
 use crate::input;
@@ -54,12 +54,15 @@ pub(super) fn run(run: &Invocation, machine: &Machine, site: &str) -> Outcome {
             let mut progress = progress.ok_or_else(|| Failure::local("this machine has no cluster to confirm"))?;
             LocalServer::new(run, machine, None)?.finish(&mut progress)?;
         }
-        _ => return Err(Failure::local("-step must be check, initialize or confirm")),
+        Some("root-token") => run.print(repair::root_token(run, machine, site)?.expose()),
+        Some("certificate") => run.print(&repair::certificate(machine, site)?),
+        Some("renew") => repair::renew(machine, site)?,
+        _ => return Err(Failure::local("-step must be check, initialize, confirm, root-token, certificate or renew")),
     }
     Ok(Ending::Complete)
 }
 
-fn check(machine: &Machine, site: &str) -> Result<MachineState, Failure> {
+pub(super) fn check(machine: &Machine, site: &str) -> Result<MachineState, Failure> {
     let progress = machine.progress()?;
     if let Some(other) = progress.as_ref().filter(|progress| progress.site != site || progress.address != machine.address.api_url()) {
         return Err(machine.has_data(&format!("the node {} of the site {:?}", other.address, other.site)));

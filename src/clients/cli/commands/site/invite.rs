@@ -58,7 +58,7 @@ impl Draft {
             check_site_id(&site).map_err(Failure::local)?;
         }
         // A list with only the invited nodes would hide all others.
-        set_folder::nodes()?;
+        set_folder::nodes(None)?;
         let folder = SetFolder::locate()?;
         let mut addresses = run.parsed.args[1..].to_vec();
         if addresses.is_empty() {

@@ -1,5 +1,6 @@
 //! `site`: operates the sites of a set. Not in Vault's client.
 
+mod client_config;
 mod compromised;
 mod create;
 mod invite;
@@ -11,6 +12,7 @@ mod replace_authority;
 
 use serde_json::Value;
 
+pub use create::nodes::COMMANDS as NODE_COMMANDS;
 pub use live_sites::{LiveSites, REPLICATION_STATUS};
 
 use crate::args::Flag;
@@ -29,7 +31,11 @@ pub const COMMANDS: &[Command] = &[
         name: "site create",
         summary: "Set up the machines of a site through ssh, and protect the set as far as its sites allow",
         arguments: "SITE ADDRESS...",
-        examples: &["site create -new -admin=admin eu 10.0.1.1 10.0.1.2 10.0.1.3", "site create us 10.0.2.1 10.0.2.2 10.0.2.3"],
+        examples: &[
+            "site create -new -admin=admin eu 10.0.1.1 10.0.1.2 10.0.1.3",
+            "site create us 10.0.2.1 10.0.2.2 10.0.2.3",
+            "site create -restore=set.snap eu 10.0.1.1 10.0.1.2 10.0.1.3",
+        ],
         flags: create::FLAGS,
         prints: OutputKind::Log,
         run: create::run,
@@ -117,18 +123,23 @@ pub const COMMANDS: &[Command] = &[
     },
     Command {
         name: "site renew",
-        summary: "Print a new API certificate for a sealed node, without calling a server",
-        arguments: "ADDRESS FILE",
-        examples: &["site renew us1.example.com api.crt", "site renew us1.example.com -"],
-        flags: &[],
+        summary: "Issue new API certificates for nodes that were sealed until theirs expired",
+        arguments: "[ADDRESS FILE]",
+        examples: &["site renew -all", "site renew us1.example.com api.crt", "site renew us1.example.com -"],
+        flags: &[
+            Flag::switch("all", "Install one on each such node through ssh. Otherwise, print the successor of the certificate in FILE."),
+            create::EXEC,
+        ],
         prints: OutputKind::Log,
         run: renew::run,
     },
+    create::repair::ROOT_TOKEN,
+    client_config::COMMAND,
 ];
 
 fn nodes(run: &mut Invocation) -> Outcome {
     run.expect_args(0, 0)?;
-    run.show_list("Nodes", &set_folder::nodes()?);
+    run.show_list("Nodes", &set_folder::nodes(run.text("site"))?);
     Ok(Ending::Complete)
 }
 

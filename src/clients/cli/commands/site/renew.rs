@@ -2,6 +2,7 @@
 //!
 //! The host comes from the operator, and only the public key from the node's file: a node must not get a certificate for another one.
 
+use super::create::repair::renew_all;
 use crate::failure::{Ending, Failure, Outcome};
 use crate::input;
 use crate::invocation::Invocation;
@@ -10,19 +11,27 @@ use coffer_authority::{NodeAddress, NodeCertificate};
 use coffer_types::{Clock as _, SystemClock};
 
 pub(super) fn run(run: &mut Invocation) -> Outcome {
+    if run.is("all") {
+        return run.expect_args(0, 0).and_then(|()| renew_all(run));
+    }
     run.expect_args(2, 2)?;
+    if run.parsed.has("exec") {
+        return Err(Failure::local("-exec requires -all"));
+    }
     let address = NodeAddress::parse(run.arg(0)).map_err(Failure::local)?;
     let folder = SetFolder::locate()?;
-    let path = folder.path().display();
-    if !set_folder::nodes()?.contains(&address.api_url()) {
-        return Err(Failure::local(format!("{} is not among the nodes in {path}", address.api_url())));
+    if !set_folder::nodes(None)?.contains(&address.api_url()) {
+        return Err(Failure::local(format!("{} is not among the nodes in {}", address.api_url(), folder.path().display())));
     }
-    let root = folder.authority()?.ok_or_else(|| Failure::local(format!("{path} lacks ca.crt or ca.key")))?;
     let text = if run.arg(1) == "-" { input::read_text(&mut std::io::stdin()) } else { input::read_file(run.arg(1)) };
-    let former = NodeCertificate::parse(&text.map_err(Failure::local)?)?;
+    run.print(issue(&folder, &address, &NodeCertificate::parse(&text.map_err(Failure::local)?)?)?.trim_end());
+    Ok(Ending::Complete)
+}
+
+pub(super) fn issue(folder: &SetFolder, address: &NodeAddress, former: &NodeCertificate) -> Result<String, Failure> {
+    let root = folder.authority()?.ok_or_else(|| Failure::local(format!("{} lacks ca.crt or ca.key", folder.path().display())))?;
     if former.host != address.host() {
         return Err(Failure::local(format!("the certificate is for {:?}, not for {:?}", former.host, address.host())));
     }
-    run.print(root.issue(address.host(), &former.public_key, SystemClock.now())?.trim_end());
-    Ok(Ending::Complete)
+    Ok(root.issue(address.host(), &former.public_key, SystemClock.now())?)
 }

@@ -77,7 +77,7 @@ fn refused(reason: &str) -> Failure {
 }
 
 fn listed_nodes(folder: &SetFolder) -> Result<Nodes, Failure> {
-    set_folder::nodes()?;
+    set_folder::nodes(None)?;
     let mut nodes = Nodes::new();
     for listed in folder.nodes()? {
         if listed.site.is_empty() {

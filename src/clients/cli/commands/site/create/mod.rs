@@ -5,14 +5,18 @@
 
 mod defaults;
 mod key_folder;
+pub(super) mod nodes;
 mod programs;
+pub(super) mod repair;
+mod restore;
 
+use std::cell::OnceCell;
 use std::path::PathBuf;
 
 use serde_json::json;
 
 use crate::args::Flag;
-use crate::commands::setup::steps::{Grant, MachineState};
+use crate::commands::setup::steps::{Grant, Keys, MachineState};
 use crate::commands::setup::{Stage, admin_name, key_counts};
 use crate::commands::version_text;
 use crate::failure::{Ending, Failure, Outcome};
@@ -27,24 +31,35 @@ use key_folder::{KeyFolder, PASSWORD, ROOT_TOKEN};
 use programs::{Machines, Set, parse};
 
 const EXEC_DEFAULT: &str = "ssh {host} sudo coffer";
-const NEW_SET_FLAGS: [&str; 5] = ["admin", "key-shares", "key-threshold", "audit-file", "backup-folder"];
+const NEW_SET_FLAGS: [&str; 3] = ["key-shares", "key-threshold", "new"];
+const FIRST_SITE_FLAGS: [&str; 3] = ["admin", "audit-file", "backup-folder"];
+
+const KEYS: Flag = Flag::text("keys", "Folder for the keys, which -new creates. Default: the folder of the set, with -keys appended.");
+pub(super) const EXEC: Flag =
+    Flag::text("exec", "Shell command that runs coffer as root on the machine {host} or {address}. Default: ssh {host} sudo coffer.");
+const DRY_RUN: Flag = Flag::switch("dry-run", "Check the machines, and change nothing.");
+const FORMAT: Flag = Flag::text("format", "Output format: table, json or yaml. VAULT_FORMAT; default table.");
 
 pub(super) const FLAGS: &[Flag] = &[
     Flag::switch("new", "Begin a new set with this site."),
-    Flag::text("admin", "With -new: name of a user with all permissions. You are logged in as that user, and the root token is revoked."),
+    Flag::text("restore", "Snapshot from which this site begins the set again, after the loss of all sites."),
+    Flag::text(
+        "admin",
+        "With -new or -restore: name of a user with all permissions. You are logged in as that user, and the root token is revoked.",
+    ),
     Flag::number("key-shares", "With -new: number of unseal keys, or of recovery keys. Default: 5."),
     Flag::number("key-threshold", "With -new: number of keys that unseal. Default: 3."),
-    Flag::text("audit-file", "With -new: audit log on each machine. Default: /var/log/coffer/audit.log."),
-    Flag::text("backup-folder", "With -new: folder for snapshots on each machine. Default: /var/lib/coffer-backups."),
-    Flag::text("keys", "Folder for the keys, which -new creates. Default: the folder of the set, with -keys appended."),
+    Flag::text("audit-file", "With -new or -restore: audit log on each machine. Default: /var/log/coffer/audit.log."),
+    Flag::text("backup-folder", "With -new or -restore: folder for snapshots on each machine. Default: /var/lib/coffer-backups."),
+    KEYS,
     Flag::text("include", "File whose text all nodes of the site add to their configuration, such as a seal stanza."),
     Flag::text(
         "durability",
         "Highest protection to turn on: async or sync. Default: sync with two sites, and all of `site protect` with more.",
     ),
-    Flag::text("exec", "Shell command that runs coffer as root on the machine {host} or {address}. Default: ssh {host} sudo coffer."),
-    Flag::switch("dry-run", "Check the machines, and change nothing."),
-    Flag::text("format", "Output format: table, json or yaml. VAULT_FORMAT; default table."),
+    EXEC,
+    DRY_RUN,
+    FORMAT,
 ];
 
 struct Creation<'a> {
@@ -54,10 +69,13 @@ struct Creation<'a> {
     machines: Machines,
     folder: SetFolder,
     keys: KeyFolder,
+    /// Key shares that the operator has entered, one on each line.
+    entered_shares: OnceCell<Secret<String>>,
 }
 
 pub(super) fn run(run: &mut Invocation) -> Outcome {
-    let creation = Creation::from_flags(run)?;
+    run.expect_args(2, usize::MAX)?;
+    let creation = Creation::new(run, run.arg(0), &run.parsed.args[1..])?;
     let config = run.text("include").map(input::read_file).transpose().map_err(Failure::local)?;
     config.as_deref().map(hcl::read).transpose().map_err(|error| Failure::local(format!("-include: {error}")))?;
     let states = creation.check().map_err(|failure| failure.with_advice("Nothing was changed."))?;
@@ -66,7 +84,11 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
         "Nothing was changed: this was a dry run. All machines are ready.".to_owned()
     } else {
         config.map_or(Ok(()), |text| creation.folder.store_site_config(site, &text))?;
-        let created = if run.is("new") { creation.begin_set(&states) } else { creation.add_site(&states) };
+        let created = match run.text("restore") {
+            Some(file) => creation.restore(file, &states),
+            None if run.is("new") => creation.begin_set(&states),
+            None => creation.add_site(&states),
+        };
         let result = created.map_err(|failure| failure.with_advice("Correct the cause, and run this command again: it continues."))?;
         format!("Success! The site {site:?} is running. {result}")
     };
@@ -81,29 +103,31 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
 }
 
 impl<'a> Creation<'a> {
-    fn from_flags(run: &'a Invocation) -> Result<Self, Failure> {
-        run.expect_args(2, usize::MAX)?;
-        check_site_id(run.arg(0)).map_err(Failure::local)?;
+    fn new(run: &'a Invocation, site: &'a str, addresses: &[String]) -> Result<Self, Failure> {
+        check_site_id(site).map_err(Failure::local)?;
         admin_name(run).and(key_counts(run))?;
-        if let Some(flag) = NEW_SET_FLAGS.iter().find(|flag| run.parsed.has(flag) && !run.is("new")) {
-            return Err(Failure::local(format!("-{flag} applies only with -new")));
+        let is_first = run.is("new") || run.parsed.has("restore");
+        if let Some(flag) = NEW_SET_FLAGS.iter().find(|flag| run.parsed.has(flag) && (!run.is("new") || run.parsed.has("restore"))) {
+            return Err(Failure::local(format!("-{flag} applies only to a new set, with -new and without -restore")));
         }
-        if run.text("durability").is_some_and(|level| !["async", "sync"].contains(&level) || run.is("new")) {
+        if let Some(flag) = FIRST_SITE_FLAGS.iter().find(|flag| run.parsed.has(flag) && !is_first) {
+            return Err(Failure::local(format!("-{flag} applies only with -new or -restore")));
+        }
+        if run.text("durability").is_some_and(|level| !["async", "sync"].contains(&level) || is_first) {
             return Err(Failure::local("-durability must be async or sync, and applies only to a further site"));
         }
         let exec = run.text("exec").unwrap_or(EXEC_DEFAULT);
         if !exec.contains("{host}") && !exec.contains("{address}") {
             return Err(Failure::local("-exec must name the machine, with {host} or {address}"));
         }
-        let nodes =
-            run.parsed.args[1..].iter().map(|text| NodeAddress::parse(text)).collect::<Result<Vec<_>, _>>().map_err(Failure::local)?;
+        let nodes = addresses.iter().map(|text| NodeAddress::parse(text)).collect::<Result<Vec<_>, _>>().map_err(Failure::local)?;
         if let Some((_, twice)) = nodes.iter().enumerate().find(|(at, node)| nodes[..*at].contains(node)) {
             return Err(Failure::local(format!("{twice} is named twice")));
         }
         let folder = SetFolder::locate()?;
         let keys = run.text("keys").map_or_else(|| beside(&folder, "keys"), PathBuf::from);
         let keys = KeyFolder(std::path::absolute(keys).map_err(|error| Failure::local(format!("-keys: {error}")))?);
-        Ok(Self { run, site: run.arg(0), nodes, machines: Machines(exec.to_owned()), folder, keys })
+        Ok(Self { run, site, nodes, machines: Machines(exec.to_owned()), folder, keys, entered_shares: OnceCell::new() })
     }
 
     /// Returns the state of each machine, or names all that are not ready.
@@ -115,6 +139,9 @@ impl<'a> Creation<'a> {
         }
         if !failures.is_empty() {
             return Err(Failure::remote(failures.join("\n")));
+        }
+        if let Some(file) = self.run.text("restore") {
+            return self.check_restore(file, &states).map(|()| states);
         }
         let (folder, listed, first) = (self.folder.path().display(), self.folder.nodes()?, &states[0]);
         let has_cluster = first.is_first && first.stage != Some(Stage::Prepared);
@@ -149,7 +176,7 @@ impl<'a> Creation<'a> {
     fn begin_set(&self, states: &[MachineState]) -> Result<String, Failure> {
         if states[0].stage != Some(Stage::Done) {
             if !self.keys.0.exists() {
-                self.initialize()?;
+                self.keys.create(&self.initialize()?)?;
             }
             self.step(&self.nodes[0], "confirm", &[], "")?;
         }
@@ -158,19 +185,13 @@ impl<'a> Creation<'a> {
         // A run that was interrupted at its end has revoked the token, and left its file.
         let is_root_valid = root.token.is_some() && root.read("auth/token/lookup-self").is_ok();
         let admin = admin_name(self.run)?.zip(self.keys.read(PASSWORD)?);
-        let log_in = || admin.as_ref().map(|(name, password)| defaults::log_in(name, password.expose())).transpose();
-        let set = if is_root_valid { root } else { log_in()?.unwrap_or(Set { token: None }) };
+        let set = if is_root_valid { root } else { self.log_in_as_admin()?.unwrap_or(Set { token: None }) };
         self.join(&set, &self.nodes[1..], &states[1..], true)?;
         if is_root_valid {
-            defaults::apply(self.run, &set, states.iter().map(|state| state.disk_free_bytes).min().unwrap_or(0))?;
-            match &admin {
-                Some((name, _)) => {
-                    set.write(&format!("auth/userpass/users/{name}"), &json!({ "token_ttl": "12h", "token_max_ttl": "12h" }))?;
-                    log_in()?;
-                    set.run(&["token", "revoke", "-self"], None)?;
-                }
-                None => drop(Set { token: None }.run(&["login", "-"], set.token.as_ref().map(|token| token.expose().as_str()))?),
+            if let Some((name, _)) = &admin {
+                set.write(&format!("auth/userpass/users/{name}"), &json!({ "token_ttl": "12h", "token_max_ttl": "12h" }))?;
             }
+            self.finish_first_site(&set, states)?;
         }
         if admin.is_some() {
             files::remove(&self.keys.0.join(ROOT_TOKEN))?;
@@ -181,8 +202,23 @@ impl<'a> Creation<'a> {
         ))
     }
 
-    /// Initializes the first node, and stores its keys. The key of the root authority stays on this computer.
-    fn initialize(&self) -> Result<(), Failure> {
+    /// Applies the defaults, and logs the operator in. The token of `root` is revoked if an administrator can replace it.
+    fn finish_first_site(&self, root: &Set, states: &[MachineState]) -> Result<(), Failure> {
+        defaults::apply(self.run, root, states.iter().map(|state| state.disk_free_bytes).min().unwrap_or(0))?;
+        match self.log_in_as_admin()? {
+            Some(_) => root.run(&["token", "revoke", "-self"], None),
+            None => Set { token: None }.run(&["login", "-"], root.token.as_ref().map(|token| token.expose().as_str())),
+        }
+        .map(drop)
+    }
+
+    fn log_in_as_admin(&self) -> Result<Option<Set>, Failure> {
+        let admin = admin_name(self.run)?.zip(self.keys.read(PASSWORD)?);
+        admin.map(|(name, password)| defaults::log_in(name, password.expose())).transpose()
+    }
+
+    /// Initializes the first node. The key of the root authority stays on this computer.
+    fn initialize(&self) -> Result<Keys, Failure> {
         let (first, now) = (&self.nodes[0], SystemClock.now());
         let root = self.folder.authority()?.map_or_else(|| Authority::generate_root(now), Ok)?;
         self.folder.store_authority(root.certificate(), Some(root.key()))?;
@@ -198,7 +234,7 @@ impl<'a> Creation<'a> {
         let mut flags = vec![format!("-key-shares={shares}"), format!("-key-threshold={threshold}")];
         flags.extend(admin_name(self.run)?.map(|name| format!("-admin={name}")));
         self.run.warn(&format!("Initializing {first}"));
-        self.keys.create(&parse(&self.step(first, "initialize", &flags, &json!(grant).to_string())?)?)
+        parse(&self.step(first, "initialize", &flags, &json!(grant).to_string())?)
     }
 
     fn add_site(&self, states: &[MachineState]) -> Result<String, Failure> {
@@ -241,7 +277,8 @@ impl<'a> Creation<'a> {
 
     /// Prompts for the keys if the folder has none.
     fn unseal(&self, set: &Set, nodes: &[NodeAddress]) -> Result<(), Failure> {
-        let (shares, nodes) = (self.keys.shares()?, Vec::from_iter(nodes.iter().map(|node| format!("-node={}", node.api_url()))));
+        let shares = self.entered_shares.get().cloned().map_or_else(|| self.keys.shares(), Ok)?;
+        let nodes = Vec::from_iter(nodes.iter().map(|node| format!("-node={}", node.api_url())));
         let args = Vec::from_iter(["operator", "unseal", "-all"].into_iter().chain(nodes.iter().map(String::as_str)));
         set.run(&args, Some(shares.expose().as_str()).filter(|shares| !shares.is_empty())).map(drop)
     }

@@ -1,0 +1,118 @@
+//! `node add`, `remove` and `replace`: change the machines of a running site. None of them erases data.
+
+use serde_json::{Value, json};
+
+use super::programs::{Set, parse};
+use super::{Creation, DRY_RUN, EXEC, FORMAT, KEYS};
+use crate::command::{Command, OutputKind};
+use crate::failure::{Ending, Failure, Outcome};
+use crate::invocation::Invocation;
+use crate::set_folder::{ListedNode, SetFolder};
+use coffer_authority::NodeAddress;
+
+pub const COMMANDS: &[Command] = &[
+    Command {
+        name: "node add",
+        summary: "Set up further machines of a site through ssh",
+        arguments: "SITE ADDRESS...",
+        examples: &["node add eu 10.0.1.4 10.0.1.5"],
+        flags: &[KEYS, EXEC, DRY_RUN, FORMAT],
+        prints: OutputKind::Log,
+        run: add,
+    },
+    Command {
+        name: "node remove",
+        summary: "Remove a node from its site and from the list of nodes",
+        arguments: "ADDRESS",
+        examples: &["node remove 10.0.1.4"],
+        flags: &[DRY_RUN, FORMAT],
+        prints: OutputKind::Log,
+        run: remove,
+    },
+    Command {
+        name: "node replace",
+        summary: "Set up a machine through ssh, and then remove the node that it replaces",
+        arguments: "OLD NEW",
+        examples: &["node replace 10.0.1.1 10.0.1.4"],
+        flags: &[KEYS, EXEC, DRY_RUN, FORMAT],
+        prints: OutputKind::Log,
+        run: replace,
+    },
+];
+
+const SET: Set = Set { token: None };
+
+fn add(run: &mut Invocation) -> Outcome {
+    run.expect_args(2, usize::MAX)?;
+    add_nodes(run, run.arg(0), &run.parsed.args[1..])?;
+    show(run, run.arg(0), "The nodes have joined.")
+}
+
+fn remove(run: &mut Invocation) -> Outcome {
+    run.expect_args(1, 1)?;
+    let (address, listed) = find(run.arg(0))?;
+    remove_node(run, &address, &listed)?;
+    show(run, &listed.site, &format!("{address} is removed. Its machine still has its data: stop the server, and erase that."))
+}
+
+fn replace(run: &mut Invocation) -> Outcome {
+    run.expect_args(2, 2)?;
+    let (old, listed) = find(run.arg(0))?;
+    if NodeAddress::parse(run.arg(1)).map_err(Failure::local)? == old {
+        return Err(Failure::local("To use the same machine again, run `node remove`, erase its data, and run `node add`"));
+    }
+    add_nodes(run, &listed.site, &run.parsed.args[1..])?;
+    if !run.is("dry-run") {
+        remove_node(run, &old, &listed).map_err(|failure| failure.with_advice("The new node has joined. Run this command again."))?;
+    }
+    show(run, &listed.site, &format!("{} has replaced {old}, whose machine still has its data: erase that.", run.arg(1)))
+}
+
+fn show(run: &Invocation, site: &str, result: &str) -> Outcome {
+    let result = if run.is("dry-run") { "Nothing was changed: this was a dry run.".to_owned() } else { format!("Success! {result}") };
+    if run.is_structured() {
+        run.print_structured(&json!({ "site": site, "dry_run": run.is("dry-run"), "result": result }));
+    } else {
+        run.print(&result);
+    }
+    Ok(Ending::Complete)
+}
+
+fn find(address: &str) -> Result<(NodeAddress, ListedNode), Failure> {
+    let (address, folder) = (NodeAddress::parse(address).map_err(Failure::local)?, SetFolder::locate()?);
+    let listed = folder.nodes()?.into_iter().find(|node| node.url == address.api_url() && !node.site.is_empty());
+    let missing = || Failure::local(format!("{} has no line `{} # SITE`", folder.path().join("nodes").display(), address.api_url()));
+    let listed = listed.ok_or_else(missing)?;
+    Ok((address, listed))
+}
+
+fn add_nodes(run: &Invocation, site: &str, addresses: &[String]) -> Result<(), Failure> {
+    let creation = Creation::new(run, site, addresses)?;
+    if creation.folder.urls_of(site)?.is_empty() {
+        return Err(Failure::local(format!("The list of nodes has no site {site:?}: use `site create` for a new site")));
+    }
+    let states = creation.check().map_err(|failure| failure.with_advice("Nothing was changed."))?;
+    if run.is("dry-run") { Ok(()) } else { creation.join(&SET, &creation.nodes, &states, true) }
+}
+
+fn remove_node(run: &Invocation, address: &NodeAddress, listed: &ListedNode) -> Result<(), Failure> {
+    let (folder, site, id) = (SetFolder::locate()?, &listed.site, address.node_id());
+    let mut others = folder.urls_of(site)?.into_iter().filter(|url| *url != listed.url).map(|url| format!("-address={url}"));
+    let state_at =
+        |at: &str| SET.run(&["read", "-format=json", at, "sys/storage/raft/autopilot/state"], None).and_then(|output| parse(&output));
+    let reached: Option<(Value, String)> = others.find_map(|at| Some((state_at(&at).ok()?, at)));
+    let (state, at) = reached.ok_or_else(|| Failure::remote(format!("No other node of {site:?} responds. Nothing was changed.")))?;
+    let servers = state["data"]["servers"].as_object().cloned().unwrap_or_default();
+    if servers.contains_key(&id) {
+        let voters = Vec::from_iter(servers.iter().filter(|(name, server)| **name != id && server["status"] != "non-voter"));
+        if voters.iter().filter(|(_, server)| server["healthy"] == true).count() * 2 <= voters.len() {
+            return Err(Failure::remote(format!(
+                "Without {address}, {site:?} would lack a majority of healthy voters. It was not removed."
+            )));
+        }
+        if !run.is("dry-run") {
+            SET.run(&["operator", "raft", "remove-peer", &at, &id], None)?;
+        }
+    }
+    folder.update_nodes(|node| node.url == listed.url && !run.is("dry-run"), &[])
+}

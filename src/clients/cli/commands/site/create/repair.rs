@@ -1,0 +1,115 @@
+//! `site root-token` and `site renew -all`: repairs through the machines, for an operator who can't use the API.
+
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use super::{Creation, EXEC, FORMAT, KEYS};
+use crate::command::{Command, OutputKind};
+use crate::commands::setup::server::{pinned_client, probe};
+use crate::commands::site::renew::issue;
+use crate::failure::{Ending, Failure, Outcome};
+use crate::invocation::Invocation;
+use crate::set_folder::{self, SetFolder};
+use crate::{input, prompt};
+use coffer_authority::{NodeAddress, NodeCertificate};
+use coffer_types::{Clock, Secret, SystemClock};
+
+/// Longer than an election.
+const ACTIVE_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+pub const ROOT_TOKEN: Command = Command {
+    name: "site root-token",
+    summary: "Generate a root token for a site through ssh, with the keys and without a token",
+    arguments: "SITE",
+    examples: &["site root-token eu"],
+    flags: &[KEYS, EXEC, FORMAT],
+    prints: OutputKind::Log,
+    run: root_token,
+};
+
+fn root_token(run: &mut Invocation) -> Outcome {
+    run.expect_args(1, 1)?;
+    let creation = Creation::new(run, run.arg(0), &set_folder::nodes(Some(run.arg(0)))?)?;
+    let token = creation.root_token(&creation.nodes)?;
+    run.stdout.expect_one_time_secret();
+    if run.is_structured() {
+        run.print_structured(&json!({ "site": creation.site, "token": token.expose() }));
+    } else {
+        run.print(token.expose());
+    }
+    run.warn(&format!("This token never expires, and is valid only at {:?}. Revoke it when you are done.", creation.site));
+    Ok(Ending::Complete)
+}
+
+/// Renews the certificates that have expired. Nodes renew the others themselves, with an authority that a removal of their site voids.
+pub fn renew_all(run: &Invocation) -> Outcome {
+    set_folder::nodes(None)?;
+    let (folder, mut failures) = (SetFolder::locate()?, Vec::new());
+    for listed in folder.nodes()? {
+        let renew = || {
+            let creation = Creation::new(run, &listed.site, std::slice::from_ref(&listed.url))?;
+            let node = &creation.nodes[0];
+            let former = NodeCertificate::parse(creation.step(node, "certificate", &[], "")?.expose())?;
+            if former.not_after > SystemClock.now() {
+                return Ok("still valid");
+            }
+            creation.step(node, "renew", &[], &issue(&folder, node, &former)?)?;
+            let began = Instant::now();
+            while let Err(failure) = creation.seal_status(node) {
+                if began.elapsed() >= ACTIVE_TIMEOUT {
+                    return Err(failure);
+                }
+                std::thread::sleep(POLL_INTERVAL);
+            }
+            Ok::<_, Failure>("renewed")
+        };
+        match renew() {
+            Ok(result) => run.print(&format!("{}: {result}", listed.url)),
+            Err(failure) => failures.push(format!("{}: {}", listed.url, failure.text)),
+        }
+    }
+    if failures.is_empty() { Ok(Ending::Complete) } else { Err(Failure::remote(failures.join("\n"))) }
+}
+
+impl Creation<'_> {
+    fn probe(&self, node: &NodeAddress, path: &str) -> Result<Value, Failure> {
+        let ca_pem = self.folder.ca_cert().map(|file| input::read_file(&file.to_string_lossy())).transpose().map_err(Failure::local)?;
+        probe(&pinned_client(&node.api_url(), ca_pem.as_deref())?, path).map_err(Failure::remote)
+    }
+
+    pub(super) fn seal_status(&self, node: &NodeAddress) -> Result<Value, Failure> {
+        self.probe(node, "sys/seal-status")
+    }
+
+    /// Returns the key shares in the folder, and prompts once for those that `node` needs besides them.
+    pub(super) fn ask_for_shares(&self, node: &NodeAddress) -> Result<&Secret<String>, Failure> {
+        if let Some(shares) = self.entered_shares.get() {
+            return Ok(shares);
+        }
+        let (stored, threshold) = (self.keys.shares()?, self.seal_status(node)?["t"].as_u64().unwrap_or(1));
+        let missing = u8::try_from(threshold.saturating_sub(stored.expose().lines().count() as u64)).unwrap_or(u8::MAX);
+        let entered = prompt::unseal_keys(missing, true)?;
+        let lines = entered.iter().flat_map(|share| [share.expose().as_str(), "\n"]);
+        Ok(self.entered_shares.get_or_init(|| Secret::new(String::from_iter([stored.expose().as_str()].into_iter().chain(lines)))))
+    }
+
+    /// Generates a root token at the active one of `nodes`.
+    pub(super) fn root_token(&self, nodes: &[NodeAddress]) -> Result<Secret<String>, Failure> {
+        let began = Instant::now();
+        let active = loop {
+            if let Some(active) = nodes.iter().find(|node| self.probe(node, "sys/leader").is_ok_and(|status| status["is_self"] == true)) {
+                break active;
+            }
+            if began.elapsed() >= ACTIVE_TIMEOUT {
+                return Err(Failure::remote(format!("{:?} has no active node: run `operator unseal -all`", self.site)));
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        };
+        let shares = self.ask_for_shares(active)?;
+        self.run.warn(&format!("Generating a root token at {active}"));
+        let token = self.step(active, "root-token", &["-timeout=30s".to_owned()], shares.expose())?;
+        Ok(Secret::new(token.expose().trim().to_owned()))
+    }
+}

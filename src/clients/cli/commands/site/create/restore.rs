@@ -1,0 +1,117 @@
+//! `site create -restore`: begins a set again from a snapshot, with the authority and the keys of the former one.
+//!
+//! The first node gets a provisional cluster, whose keys exist only in memory. Until that node is confirmed, a later run discards it.
+
+use std::net::{TcpStream, ToSocketAddrs};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::key_folder::PASSWORD;
+use super::programs::Set;
+use super::{Creation, beside};
+use crate::commands::setup::Stage;
+use crate::commands::setup::steps::MachineState;
+use crate::failure::Failure;
+use crate::files::{self, read_if_present};
+use crate::named_file::InputFile;
+use coffer_authority::{Authority, NodeAddress};
+use coffer_snapshot::SnapshotOrigin;
+use coffer_types::{Clock, Secret, SystemClock};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const PRIMARY: &str = "sys/replication/performance/primary";
+
+impl Creation<'_> {
+    /// Exists while a restore is incomplete. Has the root token, once there is one.
+    fn marker(&self) -> PathBuf {
+        beside(&self.folder, "restoring")
+    }
+
+    fn root_authority(&self) -> Result<Authority, Failure> {
+        let missing = || Failure::local(format!("{} lacks ca.crt or ca.key of the former set", self.folder.path().display()));
+        self.folder.authority()?.ok_or_else(missing)
+    }
+
+    pub(super) fn check_restore(&self, file: &str, states: &[MachineState]) -> Result<(), Failure> {
+        self.root_authority()?;
+        let unreadable = |error: String| Failure::local(format!("-restore: {file}: {error}"));
+        let reader = InputFile::open(file.as_ref()).and_then(|file| file.reader()).map_err(|error| unreadable(error.to_string()))?;
+        if !std::path::Path::new(file).is_file() {
+            return Err(unreadable("not a regular file".to_owned()));
+        }
+        if matches!(coffer_snapshot::check(reader).map_err(|error| unreadable(error.to_string()))?, SnapshotOrigin::OfVault) {
+            return Err(unreadable("the snapshot is of Vault: see docs/tasks/move-in.md".to_owned()));
+        }
+        if self.run.parsed.has("admin") && self.keys.read(PASSWORD)?.is_none() {
+            return Err(Failure::local(format!("-admin needs the password in {}", self.keys.0.join(PASSWORD).display())));
+        }
+        let is_resumed = self.marker().exists() && states[0].is_first;
+        if let Some((node, _)) = self.nodes.iter().zip(states).find(|(_, state)| state.stage.is_some() && !is_resumed) {
+            return Err(Failure::local(format!("{node} is set up already. To restore a running set, use `backup restore`.")));
+        }
+        for listed in self.folder.nodes()? {
+            let former = NodeAddress::parse(&listed.url).map_err(Failure::local)?;
+            if !self.nodes.contains(&former) && accepts_connections(&former) {
+                return Err(Failure::remote(format!(
+                    "{former}, a node of the former set, responds. Two sets would revoke each other's credentials: stop it, or see \
+                     docs/runbooks/replace-site.md#most-sites-are-lost."
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn restore(&self, file: &str, states: &[MachineState]) -> Result<String, Failure> {
+        let first = &self.nodes[0];
+        if states[0].stage != Some(Stage::Done) {
+            files::replace(&self.marker(), "", 0o600, None)?;
+            self.folder.update_nodes(|node| node.url != first.api_url() || node.site != self.site, &[])?;
+            self.install(file)?;
+            self.step(first, "confirm", &[], "")?;
+        }
+        self.ask_for_shares(first)?;
+        self.unseal(&Set { token: None }, &self.nodes[..1])?;
+        let root = self.stored_or_new_root()?;
+        // Secondaries don't inherit the hold.
+        root.run(&["delete", "sys/hold"], None)?;
+        if root.read("sys/replication/performance/status")?["mode"] != "primary" {
+            root.write(&format!("{PRIMARY}/enable"), &json!({}))?;
+        }
+        // The snapshot has no authority of this site.
+        let authority = self.root_authority()?.generate_intermediate(self.site, std::slice::from_ref(first), SystemClock.now())?;
+        let (certificate, key) = (authority.certificate(), authority.key().expose());
+        root.write("sys/sites/authority", &json!({ "addresses": [first.api_url()], "certificate": certificate, "private_key": key }))?;
+        self.join(&root, &self.nodes[1..], &states[1..], true)?;
+        self.finish_first_site(&root, states)?;
+        files::remove(&self.marker())?;
+        let user = self.run.text("admin").unwrap_or("root, until you run `token revoke -self`");
+        Ok(format!("It has the data of {file}. You are logged in as {user}. Create the other sites."))
+    }
+
+    fn install(&self, file: &str) -> Result<(), Failure> {
+        let provisional = Set { token: Some(Secret::new(self.initialize()?.root_token)) };
+        provisional.write(&format!("{PRIMARY}/disable"), &json!({}))?;
+        // With auto-unseal, the seal's key opens the snapshot.
+        let force = (self.seal_status(&self.nodes[0])?["recovery_seal"] != true).then_some("-force");
+        self.run.warn(&format!("Restoring {file}"));
+        let args = ["backup", "restore", "-skip-snapshot"].into_iter().chain(force).chain(["--", file]);
+        provisional.run(&Vec::from_iter(args), None).map(drop)
+    }
+
+    fn stored_or_new_root(&self) -> Result<Set, Failure> {
+        let stored = Set { token: read_if_present(&self.marker())?.filter(|token| !token.is_empty()).map(Secret::new) };
+        if stored.token.is_some() && stored.read("auth/token/lookup-self").is_ok() {
+            return Ok(stored);
+        }
+        let token = self.root_token(&self.nodes[..1])?;
+        files::replace(&self.marker(), token.expose(), 0o600, None)?;
+        Ok(Set { token: Some(token) })
+    }
+}
+
+fn accepts_connections(node: &NodeAddress) -> bool {
+    let sockets = (node.host(), node.port()).to_socket_addrs();
+    sockets.is_ok_and(|mut sockets| sockets.any(|socket| TcpStream::connect_timeout(&socket, CONNECT_TIMEOUT).is_ok()))
+}
