@@ -163,8 +163,33 @@ fn each_operation_and_field_of_vault_is_implemented_or_refused() {
     assert!(dropped.is_empty(), "neither implemented nor refused:\n{}", dropped.join("\n"));
 }
 
-/// Writes that only Vault Enterprise or OpenBao describes, whose clients may send newer fields.
-const OF_OTHER_EDITIONS: &[&str] = &[];
+/// Writes of Vault, Vault Enterprise or OpenBao that the description of a development server lacks. Their clients may send newer fields.
+const OF_OTHER_EDITIONS: &[&str] = &[
+    "/auth/jwt/oidc/poll",
+    "/pki/",
+    "/sys/managed-keys/",
+    "/sys/replication/dr/secondary/generate-operation-token/",
+    "/sys/replication/merkle-check",
+    "/sys/replication/performance/reindex",
+    "/sys/rotate/keyring",
+    "/sys/rotate/recovery/init",
+    "/sys/storage/raft/autopilot/",
+    "/sys/storage/raft/bootstrap/",
+    "/sys/storage/raft/configuration",
+    "/sys/storage/raft/join",
+];
+/// Writes without declared fields: their body is a snapshot or a message of another site, or they only return a hint.
+const WITHOUT_FIELDS: &[&str] = &[
+    "/secret/{}",
+    "/sys/hold/update",
+    "/sys/replication/performance/divergence/take-over",
+    "/sys/storage/raft/snapshot",
+    "/sys/storage/raft/snapshot-force",
+    "/sys/storage/raft/snapshot-force/hold",
+    "/sys/storage/raft/snapshot-load",
+    "/sys/storage/raft/snapshot-verify",
+    "/sys/storage/raft/snapshot/hold",
+];
 
 #[test]
 fn each_write_that_only_coffer_has_rejects_unknown_fields() {
@@ -172,7 +197,7 @@ fn each_write_that_only_coffer_has_rejects_unknown_fields() {
     let server = Server::dev(home.path());
     let (ours, theirs) = (surface_of_coffer(&server), surface_of_vault());
     let own = ours.fields.keys().filter(|operation| !theirs.fields.contains_key(*operation));
-    let own = own.filter_map(|operation| operation.strip_prefix("post "));
+    let own = own.filter_map(|operation| operation.strip_prefix("post ")).filter(|path| !WITHOUT_FIELDS.contains(path));
     let own = Vec::from_iter(own.filter(|path| !OF_OTHER_EDITIONS.iter().any(|prefix| path.starts_with(prefix))));
     let response = |path: &str| server.json("POST", &format!("/v1{}", path.replace("{}", "x")), "root", &json!({ "dry-run": true }));
     let lenient = Vec::from_iter(own.iter().filter(|path| !response(path).text.contains("unknown parameters: dry-run")));

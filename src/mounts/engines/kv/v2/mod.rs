@@ -191,7 +191,8 @@ pub(super) static ENDPOINTS: &[Endpoint<KvV2>] = &[
         "Restores all secrets below a folder to a point in time, as new versions.",
         SyncHandler(|_, call, storage| restore::restore(call, storage)),
     )
-    .fields(RESTORE),
+    .fields(RESTORE)
+    .rejects_unknown_fields(),
     Endpoint::new("*rest", &[Read, List, Update, Patch, Delete], "Returns a hint at the right path.", SyncHandler(nowhere))
         .fields(Fields::Any)
         .writes(WriteScope::Nothing),
