@@ -35,11 +35,11 @@ mod openbao {
             (format!("{namespace}/auth/token/lookup-self"), created["auth"]["client_token"].take())
         });
         let statuses_after = |flags: &[&str]| {
-            copy(&from.nodes[0], &from.root, target, &[flags, &["-accept=all", "-skip=skipped/"]].concat(), 0);
+            copy(&from.nodes[0], &from.root, target, &[flags, &["-accept=all", "-accept=a/", "-skip=skipped/"]].concat(), 0);
             let (login, _) = target.text("POST", "a/b/auth/approle/login", r#"{"role_id":"app","secret_id":"app"}"#).unwrap();
             (tokens.each_ref().map(|(path, token)| target.with(token).status(path)), login)
         };
-        assert_eq!(statuses_after(&[]), ([200; 3], 200));
+        assert_eq!(statuses_after(&["-revoke=false"]), ([200; 3], 200));
         assert_eq!(statuses_after(&["-revoke", "-dry-run"]), ([200; 3], 200));
         assert_eq!(statuses_after(&["-revoke"]), ([403, 403, 200], 400));
     }

@@ -88,7 +88,7 @@ fn clients_find_their_data_in_a_new_vault() {
     );
 
     source.put("pki/roles/hash", json!({ "signature_bits": 384 }));
-    let written = copy(node, root, target, &["-accept=all", "-undelete"], 0);
+    let written = copy(node, root, target, &["-accept=all", "-undelete", "-revoke=false"], 0);
     assert!(subjects(&written, "losses").contains(&"pki/roles/hash"), "{written:#}");
     copy(node, root, target, &["-verify", "-accept=all"], 0);
     assert_eq!((source.status("secret/data/app?version=5"), target.status("secret/data/app?version=5")), (404, 404));

@@ -114,9 +114,11 @@ fn what_was_revoked_since_the_move_is_revoked_in_the_old_server() {
     let report = copy(&node, root, old, &[], 2);
     assert_eq!(subjects(&report, "credentials"), ["auth/approle/role/app/secret-id", "auth/token/accessors/"], "{report:#}");
     let lookups = || [&valid, &revoked, &children[0]].map(|token| old.with(token).status("auth/token/lookup-self"));
-    copy(&node, root, old, &["-revoke", "-accept=auth/replaced/", "-dry-run"], 0);
+    copy(&node, root, old, &["-revoke", "-accept=all"], 2);
+    let flags = ["-revoke", "-accept=auth/replaced/", "-accept=auth/approle/role/gone", "-accept=auth/disabled/"];
+    copy(&node, root, old, &[&flags[..], &["-dry-run"]].concat(), 0);
     assert_eq!(lookups(), [200; 3]);
-    copy(&node, root, old, &["-revoke", "-accept=auth/replaced/"], 0);
+    copy(&node, root, old, &flags, 0);
     assert_eq!(lookups(), [200, 403, 403]);
     assert_eq!(logins.map(|(path, login)| old.text("POST", &path, &login.to_string()).unwrap().0), [200, 400, 400, 400, 400]);
 }
