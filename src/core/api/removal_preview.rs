@@ -75,10 +75,7 @@ impl RemovalPreviewApi {
         effects.push(match self.history.config().retention_secs {
             _ if WITHOUT_UNDO.iter().any(|prefix| path.starts_with(prefix)) => "This can't be undone.".to_owned(),
             0 => "The history is off, so only a backup can bring the data back.".to_owned(),
-            seconds => format!(
-                "For {}, an undo in the history can bring the data back, but nothing that was revoked.",
-                Ttl(seconds).short_string()
-            ),
+            seconds => format!("For {}, an undo in the history can bring the data back.", Ttl(seconds).short_string()),
         });
         Ok(Reply::json(json!({ "effects": effects })))
     }
@@ -91,7 +88,10 @@ impl RemovalPreviewApi {
 
     async fn describe_revocations(&self, prefix: &str) -> Result<String, EngineError> {
         let count = self.count(&portable::SCOPES.map(|scope| keys::leases(scope, prefix))).await?;
-        Ok(format!("Revokes {} that this site has.", text::count(count, "token or lease", "tokens or leases")))
+        Ok(match count {
+            0 => "This site has no token or lease to revoke.".to_owned(),
+            _ => format!("Revokes {} at this site, for good.", text::count(count, "token or lease", "tokens or leases")),
+        })
     }
 
     async fn count(&self, prefixes: &[KeyPrefix]) -> Result<usize, EngineError> {

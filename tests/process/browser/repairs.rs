@@ -48,7 +48,7 @@ fn a_folder_is_deleted_as_previewed_and_returns() {
     picture(&browser, "delete-folder");
     put("apps/data/team/new", json!({ "data": { "v": "new" } }));
     let confirm = || {
-        browser.fill("Type team to confirm", "team");
+        browser.fill("Type “team” to confirm", "team");
         browser.press("Delete");
     };
     confirm();
@@ -146,7 +146,7 @@ fn filters_revocations_and_copies_explain_themselves() {
     picture(&browser, "filter-preview");
     assert_ne!(primary.get("sys/replication/performance/primary/paths-filter/second", &sites[0].root).unwrap().0, 200);
 
-    open(&browser, sites[2].active(), "sign-in");
+    open(&browser, &sites[2].nodes[0], "sign-in");
     browser.sees("Promote this DR secondary");
 
     sign_in(&browser, sites[1].active(), "tester");

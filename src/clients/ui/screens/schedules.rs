@@ -55,7 +55,10 @@ async fn card(ctx: &PageContext<'_>, owner: &str, name: &str) -> Html {
         ("Next at this site", time("next_snapshot_start")),
     ];
     let files = saved.iter().flat_map(|saved| saved["snapshots"].as_array()).flatten().rev();
-    let size = |file: &Value| format!("{:.1} MB", file["bytes"].as_f64().unwrap_or_default() / 1e6);
+    let size = |file: &Value| match file["bytes"].as_u64().unwrap_or_default() {
+        bytes @ ..1_000_000 => format!("{} kB", bytes.div_ceil(1000)),
+        bytes => format!("{} MB", bytes.div_ceil(1_000_000)),
+    };
     let rows = Vec::from_iter(files.map(|file| vec![html! { code { (text(file, "name")) } }, html! { (size(file)) }]));
     let to = |form: &str| url(&format!("/ui/do/{form}"), &[("name", name), ("owner", owner)]);
     let content = html! {

@@ -48,7 +48,7 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, folder: &str) -> Result<Screen
             (preview)
             form method="post" {
                 input type="hidden" name="listed" value=(digest(&paths));
-                (input::show(&Input::new("~confirm", format!("Type {name} to confirm"), InputKind::Line).required(), None))
+                (input::show(&Input::new("~confirm", format!("Type “{name}” to confirm"), InputKind::Line).required(), None))
                 div.actions { button.button.danger type="submit" { "Delete" } a.button href=(kv.mount.at(folder)) { "Cancel" } }
             }
         }
