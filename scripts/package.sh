@@ -71,7 +71,9 @@ else
   libraries=$(cd "$work" && dpkg-shlibdeps -O -edebian/coffer/usr/bin/coffer | sed 's/^shlibs:Depends=//')
   install deploy/package/debian/{postinst,prerm,postrm} "$tree/DEBIAN"
   sed "s/@VERSION@/$version/; s/@ARCHITECTURE@/$architecture/; s/@LIBRARIES@/$libraries/" deploy/package/debian/control >"$tree/DEBIAN/control"
-  printf '/etc/coffer/%s.hcl\n' coffer witness >"$tree/DEBIAN/conffiles"
+  # `setup` replaces this file, and dpkg would ask about a changed conffile on every node.
+  install -D -m 644 "$tree/etc/coffer/coffer.hcl" "$tree/usr/share/coffer/coffer.hcl" && rm "$tree/etc/coffer/coffer.hcl"
+  echo /etc/coffer/witness.hcl >"$tree/DEBIAN/conffiles"
   dpkg-deb "${compression[@]}" --root-owner-group --build "$tree" "$out/coffer_${version}_$architecture.deb" >/dev/null
   install -m 644 deploy/package/Containerfile "$out"
   install deploy/package/docker-entrypoint.sh "$out"
