@@ -5,6 +5,7 @@
 
 mod config;
 mod destination;
+mod folders;
 mod schedules;
 mod status;
 
@@ -38,6 +39,8 @@ use status::{SavedSnapshot, Status};
 
 /// Interval of the checks for due snapshots.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// Interval of the checks of local destinations.
+const CHECK_FOLDERS_EVERY: Duration = Duration::from_secs(10);
 /// Most configurations of a cluster: each may have a running snapshot, and has its own metrics.
 const CONFIGS_MAX: usize = 32;
 /// Time of the last successful snapshot, in seconds since 1970. Asks: is the backup recent enough?
@@ -62,6 +65,8 @@ pub struct AutoSnapshots {
     running: Mutex<BTreeMap<String, Timestamp>>,
     /// Configurations with gauges.
     measured: Mutex<BTreeSet<String>>,
+    /// The last check of each local destination.
+    folder_states: Mutex<BTreeMap<String, folders::FolderState>>,
     task: Mutex<Option<(JoinHandle<()>, DropGuard)>>,
 }
 
@@ -74,11 +79,24 @@ impl fmt::Debug for AutoSnapshots {
 impl AutoSnapshots {
     /// Serves the API at once; saves snapshots after the start.
     pub fn new(ctx: Arc<NodeContext>, snapshots: Arc<Snapshots>, objects: Arc<dyn ObjectStorage>) -> Arc<Self> {
-        let (running, measured, task) = (Mutex::default(), Mutex::default(), Mutex::default());
-        Arc::new(Self { ctx, snapshots, objects, running, measured, task })
+        let (running, measured, folder_states, task) = Default::default();
+        Arc::new(Self { ctx, snapshots, objects, running, measured, folder_states, task })
     }
 
     async fn run(self: Arc<Self>, stop: CancellationToken) {
+        tokio::join!(self.clone().save_when_due(stop), self.check_folders());
+    }
+
+    async fn check_folders(&self) {
+        loop {
+            let folders = self.folders().unwrap_or_default();
+            let states = if folders.is_empty() { None } else { run_blocking(move || folders::check(folders)).await.ok() };
+            *self.folder_states.lock() = states.unwrap_or_default();
+            tokio::time::sleep(CHECK_FOLDERS_EVERY).await;
+        }
+    }
+
+    async fn save_when_due(self: Arc<Self>, stop: CancellationToken) {
         let mut tick = tokio::time::interval(LOOK_EVERY);
         loop {
             tick.tick().await;

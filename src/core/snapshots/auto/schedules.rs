@@ -143,13 +143,19 @@ impl AutoSnapshots {
         let mut backups = Vec::new();
         for Schedule { name, owner, interval, config } in self.schedules(txn)? {
             let status = Status::read(txn, &name)?;
-            let obstacle = config.err();
-            let error = [status.error, status.verify_error].into_iter().find(|error| !error.is_empty());
+            let folder = self.folder_states.lock().get(&name).cloned().unwrap_or_default();
+            let obstacle = config.err().or(folder.obstacle);
+            // A running snapshot removes older ones before it stores its status.
+            let is_newest =
+                |url: &String| status.saved.as_ref().is_some_and(|saved| saved.url == *url) && !self.running.lock().contains_key(&name);
+            let missing = folder.missing.filter(is_newest).map(|url| format!("its newest file is gone, {url}"));
+            let verified_ms = status.verified_ms.filter(|_| missing.is_none());
+            let error = [status.error, status.verify_error].into_iter().find(|error| !error.is_empty()).or(missing);
             backups.push(Backup {
                 name,
                 follows_primary: owner == Owner::Set,
                 interval_ms: interval.0.saturating_mul(1000),
-                verified_ms: status.verified_ms,
+                verified_ms,
                 error: obstacle.clone().or(error),
                 obstacle,
             });

@@ -6,6 +6,7 @@ use crate::{Backup, Kind, Set, Site};
 
 /// Time for saving and verifying a snapshot, besides one missed interval.
 const SLACK_MS: u64 = 10 * MINUTE_MS;
+const WRITABLE: &str = "A folder must be writable for the server of each node, as /var/lib/coffer-backups is.";
 const SCHEDULES: &str = "sys/storage/raft/snapshot-auto";
 
 pub(super) fn check(set: &Set, findings: &mut Findings) {
@@ -16,7 +17,8 @@ pub(super) fn check(set: &Set, findings: &mut Findings) {
                 check_running(set, site, backup, findings);
             } else if let Some(obstacle) = backup.obstacle.as_ref().filter(|_| !site.is_filtered) {
                 let message = format!("As the primary, {} could not save the snapshots {:?}: {obstacle}.", site.id, backup.name);
-                let advice = format!("Run {}.", command_at(site, "write", &format!("{SCHEDULES}/credentials/{} …", backup.name)));
+                let credentials = command_at(site, "write", &format!("{SCHEDULES}/credentials/{} …", backup.name));
+                let advice = format!("For a bucket, run {credentials}. {WRITABLE}");
                 findings.add(Kind::BackupNotReady, Warning, Subject::Site(site), message, advice);
             }
         }
