@@ -79,7 +79,7 @@ pub const GROUPS: &[Group] = &[
     Group { name: "kv metadata", summary: "Interact with the metadata of keys" },
     Group { name: "lease", summary: "Interact with leases" },
     Group { name: "namespace", summary: "Interact with namespaces" },
-    Group { name: "node", summary: "Add, replace and remove the machines of a site" },
+    Group { name: "node", summary: "Add, move, replace and remove the machines of a site" },
     Group { name: "operator", summary: "Run and repair a cluster" },
     Group { name: "operator raft", summary: "Interact with the Raft cluster" },
     Group { name: "operator raft snapshot", summary: "Save and restore snapshots" },

@@ -222,6 +222,27 @@ pub struct Node {
     pub clock_skew_ms: Option<i64>,
     /// The node's own report. `None` if it is unreachable.
     pub process: Option<Process>,
+    /// The result of a call to its API from the operator's computer. Servers don't report it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub api_probe: Option<ApiProbe>,
+}
+
+/// The result of calling a node as a client would.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ApiProbe {
+    /// The API has responded.
+    Responds,
+    /// No process listens on the port.
+    Refused,
+    /// The process accepts a connection, and sends nothing.
+    Silent,
+    /// No packet returns from the port.
+    Blocked,
+    /// The API's certificate has expired.
+    CertificateExpired,
+    /// Another error.
+    Failed(String),
 }
 
 /// The state of a node.

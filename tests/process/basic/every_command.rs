@@ -149,6 +149,8 @@ const SCRIPT: &str = "
     2 site invite list
     2 site invite revoke none
     1 node add eu
+    1 node move old new
+    1 site configure none.hcl
     1 node remove none
     1 node replace old new
     1 site create

@@ -9,6 +9,8 @@ use std::process::{Child, Command, Stdio};
 use serde_json::{Value, json};
 
 use crate::support::TIMEOUT;
+use crate::support::machines::NEW_SET;
+use crate::support::operator::Operator;
 use coffer_testkit::cluster::{Cluster, Node};
 use coffer_testkit::{free_ports, require_programs, wait_until};
 
@@ -77,12 +79,18 @@ struct Server {
 
 impl Server {
     fn start(folder: &Path, settings: &str) -> Self {
+        Self::start_with_keys(folder, "none", settings)
+    }
+
+    fn start_with_keys(folder: &Path, authorized_keys: &str, settings: &str) -> Self {
         // As root, sshd requires this folder, which its service would create.
         if whoami() == "root" {
             fs::create_dir_all("/run/sshd").unwrap();
         }
         let (port, config, log) = (free_ports(), folder.join("sshd_config"), folder.join("sshd.log"));
-        let settings_of_test = "PidFile none\nUsePAM no\nStrictModes no\nAuthorizedKeysFile none\nPasswordAuthentication no\nKbdInteractiveAuthentication no\n";
+        let settings_of_test = format!(
+            "PidFile none\nUsePAM no\nStrictModes no\nAuthorizedKeysFile {authorized_keys}\nPasswordAuthentication no\nKbdInteractiveAuthentication no\n"
+        );
         fs::write(&config, format!("ListenAddress 127.0.0.1\nPort {port}\n{settings_of_test}{settings}")).unwrap();
         let file = fs::File::create(&log).unwrap();
         let process =
@@ -200,4 +208,34 @@ fn a_one_time_password_is_entered_by_sshpass_or_printed() {
     assert_eq!(node.put_ok("ssh/verify", "", &json!({ "otp": otp }))["data"]["username"], "joe");
     let (code, output) = log_in(&format!("{}:/usr/bin", programs.display()));
     assert!(code == 0 && output.ends_with("joe"), "{code} {output}");
+}
+
+/// The forced command stands for `sudo`: it finds the machine by the `-address` of `setup`.
+#[test]
+fn site_create_reaches_its_machines_through_sshd() {
+    require_programs("ssh", ["sshd", "ssh"]);
+    let operator = Operator::new(3);
+    let home = operator.home.path();
+    operator.run(
+        r#"for key in host user; do ssh-keygen -q -t ed25519 -N '' -f $key; done
+        cat >login <<EOF
+export PATH=$PATH
+eval "set -- \$SSH_ORIGINAL_COMMAND"
+[[ "\$*" =~ -address=([^ ]+) ]]
+exec bash $MACHINES/ssh \${BASH_REMATCH[1]:-$m0} "\$@"
+EOF"#,
+    );
+    let folder = home.display();
+    let server =
+        Server::start_with_keys(home, &format!("{folder}/user.pub"), &format!("HostKey {folder}/host\nForceCommand bash {folder}/login\n"));
+    let options = format!("-F none -p {} -i user -o BatchMode=yes -o HostKeyAlias=machine -o UserKnownHostsFile=known", server.port);
+    operator.run(&format!(
+        r#"echo "machine $(cat host.pub)" >known; mkdir bin; printf '#!/bin/sh\nexec /usr/bin/ssh {options} "$@"' >bin/ssh; chmod +x bin/ssh"#
+    ));
+    let coffer = "PATH=$HOME/bin:$PATH coffer";
+    operator.prints(&format!("{coffer} site create {NEW_SET} -admin=admin eu $m0 $m1 && {coffer} site create us $m2"), "\"us\" is running");
+    operator.prints(&format!("VAULT_TOKEN=$({coffer} site root-token us) coffer token lookup -site=us"), "[root]");
+    operator.eventually("coffer health", "Healthy");
+    let log = fs::read_to_string(&server.log).unwrap();
+    assert!(log.matches("Accepted publickey").count() > 10, "{log}");
 }

@@ -1,6 +1,7 @@
 //! `coffer setup` and `coffer site`, as an operator runs them. In the scripts, `$m0`, `$m1`, … are the addresses of machines.
 
 mod create;
+mod second_day;
 
 use std::fs;
 
@@ -189,6 +190,7 @@ fn nodes_renew_their_certificates_and_the_operator_renews_an_expired_one() {
     operator.eventually("unseal $m1", "Sealed false");
 
     restart_aged(1, NODE_LIFE.0 + 60);
+    operator.eventually("coffer health || true", "the certificate of its API has expired … `coffer site renew -all`");
     operator.prints(&format!("coffer site renew -all {EXEC}"), "still valid … renewed");
     operator.prints("unseal $m1", "Sealed false");
 }
@@ -240,6 +242,13 @@ fn operators_keep_their_own_authority() {
         fs::write(operator.home.path().join(name), text).unwrap();
     }
     let flags = "-tls-cert-file=tls.crt -tls-key-file=tls.key";
+    operator.fails(&format!("ssh $m0 sudo coffer setup -site=eu -address=localhost {flags} -dry-run"), "not valid for name \"localhost\"");
+    if nix::unistd::geteuid().is_root() {
+        operator.prints(
+            &format!("ssh $m0 sudo coffer setup -site=eu -address=$m0 -user=nobody {flags} -dry-run"),
+            "gets a copy … data/own.key\"",
+        );
+    }
     operator.run(&format!(
         "ssh $m0 sudo coffer setup -site=eu -address=$m0 -admin=admin {flags} -tls-ca-file=ca.pem >keys; mv $d0/.config .; login"
     ));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use nix::sys::signal::Signal;
 use parking_lot::Mutex;
 
 use coffer_testkit::cluster::{Process, program};
@@ -72,6 +73,10 @@ impl Machine {
         Self { address: format!("127.0.0.1:{port}"), folder, server }
     }
 
+    pub fn signal(&self, signal: Signal) {
+        self.server.lock().signal(signal);
+    }
+
     pub fn log(&self) -> String {
         fs::read_to_string(self.folder.join("server.log")).unwrap_or_default()
     }
@@ -87,7 +92,7 @@ impl Drop for Machine {
 fn serve_request(server: &mut Process, folder: &Path) {
     for request in ["stop", "restart", "reload"].into_iter().filter(|request| folder.join(request).exists()) {
         if request == "reload" {
-            server.signal(nix::sys::signal::Signal::SIGHUP);
+            server.signal(Signal::SIGHUP);
         } else {
             server.kill();
         }

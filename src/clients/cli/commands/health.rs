@@ -1,5 +1,7 @@
 //! `health`: all nodes of all sites, and the findings about them. Not in Vault's client.
 
+use std::collections::BTreeMap;
+
 use coffer_health::{Finding, Kind, Node, NodeState, Report, Severity, Site, SiteState};
 use serde_json::json;
 
@@ -7,11 +9,12 @@ use super::operator::inspect::byte_size;
 use super::operator::{DR_TOKEN, client_with_dr_token};
 use crate::client::Client;
 use crate::command::{Command, OutputKind};
+use crate::config::Connection;
 use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
 use crate::output::{table, value::go_text};
 use crate::set_folder::{ListedNode, SetFolder};
-use crate::survey::{NodeClient, node_of, probe_all, read_report, set_of};
+use crate::survey::{NodeClient, at_each, node_of, probe_all, read_report, set_of};
 
 pub const COMMANDS: &[Command] = &[Command {
     name: "health",
@@ -30,7 +33,7 @@ fn health(run: &mut Invocation) -> Outcome {
     let client = client_with_dr_token(run)?;
     let listed = SetFolder::locate().map_or(Ok(Vec::new()), |folder| folder.nodes())?;
     let report = match read_report(&client) {
-        Ok(report) => add_unreported_nodes(report, &client, &listed),
+        Ok(report) => add_api_probes(add_unreported_nodes(report, &client, &listed), &client, &listed)?,
         Err(error) if error.is_rejection() || client.explains() || listed.is_empty() => {
             return Err(error.during("Error reading the health report"));
         }
@@ -60,7 +63,7 @@ fn probe_listed(client: &Client, listed: &[ListedNode]) -> Result<Report, Failur
     let nodes = listed.iter().map(|node| NodeClient::new(client, &node.url)).collect::<Result<Vec<_>, _>>()?;
     let site_of =
         |url: &str| listed.iter().find(|node| node.url == url && !node.site.is_empty()).map_or("a site", |node| &node.site).to_owned();
-    let mut report = Report::of(set_of(&nodes, &probe_all(&nodes), site_of));
+    let mut report = add_api_probes(Report::of(set_of(&nodes, &probe_all(&nodes), site_of)), client, listed)?;
     report.findings.retain(|finding| finding.name != Kind::Checklist.name());
     Ok(report)
 }
@@ -87,6 +90,26 @@ fn add_unreported_nodes(report: Report, client: &Client, listed: &[ListedNode]) 
         }
     }
     if set == report.set { report } else { Report::of(set) }
+}
+
+/// Calls the API of each listed node. Servers check each other only through the cluster port.
+fn add_api_probes(report: Report, client: &Client, listed: &[ListedNode]) -> Result<Report, Failure> {
+    let urls = listed.iter().map(|node| &node.url).filter(|url| report.set.nodes().any(|(_, node)| node.api_address == **url));
+    let urls = Vec::from_iter(urls);
+    if urls.is_empty() {
+        return Ok(report);
+    }
+    // The command's address may be that of a load balancer, with another authority and name.
+    let connection = match SetFolder::locate()?.ca_cert().map(|file| file.display().to_string()) {
+        Some(file) => Connection { ca_cert: Some(file), ca_cert_text: None, server_name: None, ..client.connection().clone() },
+        None => client.connection().clone(),
+    };
+    let client = Client::at(connection)?;
+    let nodes = urls.iter().map(|url| NodeClient::new(&client, url)).collect::<Result<Vec<_>, _>>()?;
+    let mut probes = BTreeMap::from_iter(urls.into_iter().zip(at_each(&nodes, NodeClient::probe_api)));
+    let mut set = report.set;
+    set.sites.iter_mut().flat_map(|site| &mut site.nodes).for_each(|node| node.api_probe = probes.remove(&node.api_address));
+    Ok(Report::of(set))
 }
 
 fn render(report: &Report) -> String {

@@ -12,7 +12,7 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::invocation::members_of;
 
-pub use node::{NODE_FLAG, NodeClient, NodeStatus, confirmed_nodes, probe_all};
+pub use node::{NODE_FLAG, NodeClient, NodeStatus, accepts_connections, at_each, confirmed_nodes, probe_all};
 pub use probes::{node_of, set_of};
 
 /// Reads the report of the set.

@@ -10,7 +10,7 @@ pub(super) fn check(set: &Set, findings: &mut Findings) {
     if !small.is_empty() {
         open(
             &format!("Fewer than three voters: {}.", small.join(", ")),
-            "Add nodes, so that a site survives the loss of one: `coffer site invite -add`.",
+            "Add nodes, so that a site survives the loss of one: `coffer node add`.",
         );
     }
     if let Some(nodes) = nodes_where(set, |machine| machine.has_plaintext_listener) {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{DAY_MS, Findings, SYNCHRONIZE_CLOCKS, Subject, clock_skew, command_at, expiry};
 use crate::Severity::{Critical, Notice, Warning};
-use crate::{Kind, Node, NodeState, Process, Set, Site, SiteState};
+use crate::{ApiProbe, Kind, Node, NodeState, Process, Set, Site, SiteState};
 use coffer_types::limits::DISK_RESERVE_BYTES;
 
 const DISK_LOW_BYTES: u64 = 1 << 30;
@@ -38,20 +38,14 @@ pub(super) fn check(set: &Set, findings: &mut Findings) {
 fn check_state(site: &Site, node: &Node, findings: &mut Findings) {
     let subject = Subject::Node(site, node);
     let name = format!("{} at {}", node.name, site.id);
+    check_api(site, node, findings);
     match node.state {
         // The finding of the site covers its nodes.
         NodeState::Unreachable if site.nodes.iter().all(|other| other.state == NodeState::Unreachable) => {}
         NodeState::Unreachable => {
-            let message = format!("{name} does not respond.");
-            let advice = match site.state {
-                _ if node.is_only_listed => {
-                    "It has not joined: run `coffer setup -join` there, or delete its line in the file `nodes`.".to_owned()
-                }
-                // A removal needs an active node.
-                SiteState::Unreachable => "Start it.".to_owned(),
-                _ => format!("Start it. If it is lost, remove it: {}.", command_at(site, "operator raft remove-peer", &node.name)),
-            };
-            findings.add(Kind::NodeUnreachable, Warning, subject, message, advice);
+            if let Some((problem, advice)) = explain_unreachable(site, node) {
+                findings.add(Kind::NodeUnreachable, Warning, subject, format!("{name} {problem}."), advice);
+            }
         }
         NodeState::Sealed => {
             let (reason, advice) = explain_sealed(node);
@@ -73,6 +67,52 @@ fn check_state(site: &Site, node: &Node, findings: &mut Findings) {
     if let Some(skew) = clock_skew(node.clock_skew_ms) {
         findings.add(Kind::ClockSkew, Warning, subject, format!("The clock of {name} is {skew} its active node's."), SYNCHRONIZE_CLOCKS);
     }
+}
+
+/// Reports a node that runs, but is of no use to clients.
+fn check_api(site: &Site, node: &Node, findings: &mut Findings) {
+    let (subject, name) = (Subject::Node(site, node), format!("{} at {}", node.name, site.id));
+    let reason = match &node.api_probe {
+        Some(ApiProbe::CertificateExpired) => {
+            let message = format!("{name} runs, but the certificate of its API has expired.");
+            let advice = "Run `coffer site renew -all`. If it is of your own authority, replace the file, and send the node SIGHUP.";
+            return findings.add(Kind::CertificateExpires, Critical, subject, message, advice);
+        }
+        None | Some(ApiProbe::Responds) => return,
+        Some(_) if node.state == NodeState::Unreachable => return,
+        Some(ApiProbe::Refused) => "the connection is refused",
+        Some(ApiProbe::Silent) => "it accepts the connection, and sends nothing",
+        Some(ApiProbe::Blocked) => "no packet returns",
+        Some(ApiProbe::Failed(error)) => error,
+    };
+    let message = format!("{name} runs, but this computer can't use its API: {reason}.");
+    let advice = format!("Check its listener, and the firewalls in front of {}.", node.api_address);
+    findings.add(Kind::NodeUnreachable, Warning, subject, message, advice);
+}
+
+/// Returns the problem and the advice; `None` if [`check_api`] has the cause.
+fn explain_unreachable(site: &Site, node: &Node) -> Option<(&'static str, String)> {
+    let replace = match node.api_probe {
+        // A removal needs an active node.
+        _ if site.state == SiteState::Unreachable => String::new(),
+        Some(_) => format!(" If it is lost: `coffer node replace {} NEW`.", node.api_address),
+        None => format!(" If it is lost, remove it: {}.", command_at(site, "operator raft remove-peer", &node.name)),
+    };
+    Some(match node.api_probe {
+        Some(ApiProbe::CertificateExpired) => return None,
+        _ if node.is_only_listed => {
+            ("does not respond", "It has not joined: run `coffer setup -join` there, or delete its line in the file `nodes`.".to_owned())
+        }
+        Some(ApiProbe::Responds) => {
+            ("responds to clients, but not to its cluster", "Open its cluster port to the other nodes. Don't remove it.".to_owned())
+        }
+        Some(ApiProbe::Silent) => ("accepts connections, but does not respond: its process is frozen", "Restart it.".to_owned()),
+        Some(ApiProbe::Blocked) => {
+            ("does not respond: its machine is off or cut off", format!("Start the machine, or repair its network.{replace}"))
+        }
+        Some(ApiProbe::Refused) => ("does not respond: its server is not running", format!("Start it.{replace}")),
+        Some(ApiProbe::Failed(_)) | None => ("does not respond", format!("Start it.{replace}")),
+    })
 }
 
 /// Returns the node's own reason, and the advice for it.
@@ -150,7 +190,8 @@ fn check_process(site: &Site, node: &Node, process: &Process, findings: &mut Fin
         let message = format!("{name} ignores unknown keys of its configuration: {}.", process.machine.unknown_keys.join(", "));
         findings.add(Kind::UnknownSetting, Warning, subject, message, "Correct or remove them, and restart the node.");
     }
-    for certificate in &process.machine.certificates {
+    let is_reported = |name: &str| name != "cluster" && node.api_probe == Some(ApiProbe::CertificateExpired);
+    for certificate in process.machine.certificates.iter().filter(|certificate| !is_reported(&certificate.name)) {
         if let Some((severity, when)) = expiry(certificate.expires_ms, process.now_ms, CERTIFICATE_MARGIN_MS) {
             let message = format!("The {} certificate of {name} {when}.", certificate.name);
             let advice = match certificate.name.as_str() {

@@ -21,7 +21,7 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
         return Err(Failure::local("-reset and -migrate work on one node, and can't be used with -all"));
     }
     let client = run.client()?;
-    let nodes = confirmed_nodes(run, &client)?;
+    let nodes = confirmed_nodes(run, &client, run.text("site"))?;
     let statuses = probe_all(&nodes);
     let threshold = statuses.iter().flatten().filter(|status| status.is_sealed()).filter_map(NodeStatus::threshold).max();
     let keys = prompt::unseal_keys(threshold.unwrap_or(0), run.may_ask())?;

@@ -11,6 +11,7 @@ use nix::unistd::{User, geteuid};
 use serde::{Deserialize, Serialize};
 
 use super::config_file::listen_address;
+use super::own_certificate;
 use crate::failure::Failure;
 use crate::files::{self, Owner, read_if_present};
 use crate::input;
@@ -72,6 +73,8 @@ pub struct Machine {
     pub timeout: Duration,
     /// The server's user, unless that is the caller.
     owner: Option<Owner>,
+    /// Files of the operator that the server can't read, each with the path of its copy.
+    copies: Vec<(PathBuf, PathBuf)>,
 }
 
 impl Machine {
@@ -84,12 +87,24 @@ impl Machine {
             return Err(Failure::local(format!("-{flag} requires -exec: the unit coffer uses {CONFIG_DEFAULT} and {DATA_DEFAULT}")));
         }
         let data_folder = absolute(run.text("data").unwrap_or(DATA_DEFAULT))?;
+        let user = run.text("user").or(exec.is_none().then_some(USER_DEFAULT));
+        let owner = user.map(owner_of).transpose()?.flatten();
+        let mut copies = Vec::new();
         let (cert_file, key_file) = match (run.text("tls-cert-file"), run.text("tls-key-file")) {
             (None, None) => (data_folder.join(NODE_CERT_FILE), data_folder.join(KEY_FILE)),
             (Some(cert), Some(key)) => {
                 let (cert, key) = (absolute(cert)?, absolute(key)?);
-                coffer_tls::server_config(&cert, &key, None, &coffer_tls::CipherSuites::default()).map_err(Failure::local)?;
-                (cert, key)
+                own_certificate::check(&cert, &key, &address)?;
+                let mut readable = |file: PathBuf, name: &str| match user.filter(|_| owner.is_some()) {
+                    Some(user) if !own_certificate::is_readable(&file, user) => {
+                        let copy = data_folder.join(name);
+                        run.warn(&format!("The server can't read {}, so it gets a copy. Renew {}.", file.display(), copy.display()));
+                        copies.push((file, copy.clone()));
+                        copy
+                    }
+                    _ => file,
+                };
+                (readable(cert, "own.crt"), readable(key, "own.key"))
             }
             _ => return Err(Failure::local("-tls-cert-file and -tls-key-file require each other")),
         };
@@ -97,7 +112,6 @@ impl Machine {
         if let Some(Err(error)) = included.as_deref().map(hcl::read) {
             return Err(Failure::local(format!("-include: {error}")));
         }
-        let user = run.text("user").or(exec.is_none().then_some(USER_DEFAULT));
         Ok(Self {
             address,
             config_file: absolute(run.text("config").unwrap_or(CONFIG_DEFAULT))?,
@@ -109,7 +123,8 @@ impl Machine {
             start_command: exec.unwrap_or(START_DEFAULT).to_owned(),
             reload_command: run.text("reload").unwrap_or(RELOAD_DEFAULT).to_owned(),
             timeout: run.parsed.time("timeout").map_or(TIMEOUT_DEFAULT, |timeout| timeout.duration()),
-            owner: user.map(owner_of).transpose()?.flatten(),
+            owner,
+            copies,
         })
     }
 
@@ -166,19 +181,23 @@ impl Machine {
         Ok(())
     }
 
-    /// Stores `progress`, and creates the data folder for it.
+    /// Stores `progress`, and creates the data folder with the copies of the operator's files.
     pub fn record(&self, progress: &Progress) -> Result<(), Failure> {
         files::create_folder(&self.data_folder, 0o700)?;
         if let Some((user, group)) = self.owner {
             let changed = File::open(&self.data_folder).and_then(|folder| fchown(folder, Some(user), Some(group)));
             changed.map_err(|error| Failure::local(format!("cannot change the owner of {}: {error}", self.data_folder.display())))?;
         }
-        self.write_private(&self.data_folder.join(PROGRESS_FILE), &serde_json::json!(progress).to_string())
+        self.write_private(&self.data_folder.join(PROGRESS_FILE), &serde_json::json!(progress).to_string())?;
+        self.copies.iter().try_for_each(|(file, copy)| {
+            self.write_private(copy, Secret::new(input::read_file(&file.to_string_lossy()).map_err(Failure::local)?).expose())
+        })
     }
 
     /// Returns the node's private key, or else a new one that is not stored yet.
     pub fn key(&self) -> Result<Secret<String>, Failure> {
-        match read_if_present(&self.key_file)? {
+        let original = self.copies.iter().find(|(_, copy)| *copy == self.key_file).map(|(file, _)| file);
+        match read_if_present(original.unwrap_or(&self.key_file))? {
             Some(key) => Ok(Secret::new(key)),
             None => Ok(coffer_authority::generate_key()?),
         }
@@ -212,6 +231,11 @@ impl Machine {
     /// Writes a file that only the server's user can read.
     pub fn write_private(&self, file: &Path, text: &str) -> Result<(), Failure> {
         files::replace(file, text, 0o600, self.owner)
+    }
+
+    /// Returns the text of the configuration.
+    pub fn read_config(&self) -> Result<String, Failure> {
+        read_if_present(&self.config_file)?.ok_or_else(|| Failure::local(format!("{} is missing", self.config_file.display())))
     }
 
     /// Writes the configuration, which the server can't change, and the certificate of the set's authority.

@@ -3,10 +3,12 @@
 //! Reading order: `machine` (files), `server` (the local server), `first` (the first node of a set), `join` (all others), `steps` (for
 //! `site create`).
 
+mod changes;
 mod config_file;
 mod first;
 mod join;
 mod machine;
+mod own_certificate;
 mod repair;
 pub(super) mod server;
 pub mod steps;

@@ -20,7 +20,7 @@ const SETTING: &str = "enable_unauthenticated_access";
 /// In the configuration only during [`root_token`]. The next run removes what an interrupted one has left.
 const ACCESS: &str = "\nenable_unauthenticated_access = [\"generate-root\"] # for `coffer site root-token`, which removes this line\n";
 
-fn check_set_up(machine: &Machine, site: &str) -> Result<(), Failure> {
+pub(super) fn check_set_up(machine: &Machine, site: &str) -> Result<(), Failure> {
     if check(machine, site)?.stage == Some(Stage::Done) { Ok(()) } else { Err(Failure::local("this machine is not set up")) }
 }
 
@@ -29,8 +29,7 @@ pub(super) fn root_token(run: &Invocation, machine: &Machine, site: &str) -> Res
     check_set_up(machine, site)?;
     let shares = Secret::new(input::read_text(&mut std::io::stdin()).map_err(Failure::local)?);
     let server = LocalServer::new(run, machine, read_if_present(&machine.ca_file())?.as_deref())?;
-    let stored = input::read_file(&machine.config_file.to_string_lossy()).map_err(Failure::local)?;
-    let config = stored.replace(ACCESS, "");
+    let config = machine.read_config()?.replace(ACCESS, "");
     if config.lines().any(|line| line.trim_start().starts_with(SETTING)) {
         let advice = format!("{SETTING} in {} must have generate-root.", machine.config_file.display());
         return generate(&server, shares.expose()).map_err(|failure| failure.with_advice(&advice));

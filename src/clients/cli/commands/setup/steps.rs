@@ -3,12 +3,13 @@
 //! A first node keeps its cluster only after `confirm`, which follows when the operator's disk has the keys. Until then, the next
 //! `initialize` discards the empty cluster. So no interruption leaves data without keys.
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::machine::{Machine, Progress, Stage};
 use super::server::LocalServer;
-use super::{config_file, first, repair};
+use super::{changes, config_file, first, repair};
 use crate::commands::site::texts;
 use crate::failure::{Ending, Failure, Outcome};
 use crate::input;
@@ -36,6 +37,21 @@ pub struct Grant {
     pub config: Option<String>,
 }
 
+/// Input of `configure`: the text of `-include`. Has no `Debug`, because a seal may have a secret.
+#[derive(Serialize, Deserialize)]
+pub struct IncludeChange {
+    pub former: String,
+    pub new: String,
+}
+
+/// Input of `move`.
+#[derive(Serialize, Deserialize)]
+pub struct Move {
+    /// URL of the node's API until now.
+    pub former: String,
+    pub grant: Grant,
+}
+
 /// Output of `initialize`.
 #[derive(Serialize, Deserialize)]
 pub struct Keys {
@@ -46,6 +62,9 @@ pub struct Keys {
 }
 
 pub(super) fn run(run: &Invocation, machine: &Machine, site: &str) -> Outcome {
+    if run.is("dry-run") && run.text("step") != Some("configure") {
+        return Err(Failure::local("this -step has no dry run"));
+    }
     match run.text("step") {
         Some("check") => run.print(&json!(check(machine, site)?).to_string()),
         Some("initialize") => run.print(&json!(initialize(run, machine, site)?).to_string()),
@@ -57,7 +76,9 @@ pub(super) fn run(run: &Invocation, machine: &Machine, site: &str) -> Outcome {
         Some("root-token") => run.print(repair::root_token(run, machine, site)?.expose()),
         Some("certificate") => run.print(&repair::certificate(machine, site)?),
         Some("renew") => repair::renew(machine, site)?,
-        _ => return Err(Failure::local("-step must be check, initialize, confirm, root-token, certificate or renew")),
+        Some("configure") => changes::configure(run, machine, site, &read_input()?)?,
+        Some("move") => changes::move_node(run, machine, site, read_input()?)?,
+        _ => return Err(Failure::local("this release has no such -step")),
     }
     Ok(Ending::Complete)
 }
@@ -75,9 +96,13 @@ pub(super) fn check(machine: &Machine, site: &str) -> Result<MachineState, Failu
     Ok(MachineState { stage: progress.map(|progress| progress.stage), is_first, disk_free_bytes })
 }
 
-fn initialize(run: &Invocation, machine: &Machine, site: &str) -> Result<Keys, Failure> {
+fn read_input<T: DeserializeOwned>() -> Result<T, Failure> {
     let input = Secret::new(input::read_text(&mut std::io::stdin()).map_err(Failure::local)?);
-    let grant: Grant = serde_json::from_str(input.expose()).map_err(|_| Failure::local("the input is not that of `site create`"))?;
+    serde_json::from_str(input.expose()).map_err(|_| Failure::local("the input is not that of a `site` command of this release"))
+}
+
+fn initialize(run: &Invocation, machine: &Machine, site: &str) -> Result<Keys, Failure> {
+    let grant: Grant = read_input()?;
     let authority = Authority::from_pem(grant.certificate, Secret::new(grant.private_key))?;
     let new =
         || Progress { site: site.to_owned(), address: machine.address.api_url(), set: None, invitation: None, stage: Stage::Prepared };

@@ -175,7 +175,11 @@ impl Draft {
 }
 
 /// The authority of a site is valid for all ports of its hosts, and for all names below them.
-fn check_hosts<'a>(run: &Invocation, nodes: &[NodeAddress], others: impl Iterator<Item = &'a ListedNode>) -> Result<(), Failure> {
+pub(super) fn check_hosts<'a>(
+    run: &Invocation,
+    nodes: &[NodeAddress],
+    others: impl Iterator<Item = &'a ListedNode>,
+) -> Result<(), Failure> {
     let mut shared_hosts = BTreeSet::new();
     for (other, site) in others.filter_map(|listed| Some((NodeAddress::parse(&listed.url).ok()?, &listed.site))) {
         if let Some(node) = nodes.iter().find(|node| node.is_above(&other) || other.is_above(node)) {

@@ -134,6 +134,7 @@ pub const COMMANDS: &[Command] = &[
         run: renew::run,
     },
     create::repair::ROOT_TOKEN,
+    create::configure::COMMAND,
     client_config::COMMAND,
 ];
 

@@ -80,7 +80,9 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
         if is_dry_run {
             run.print("\nNothing was changed: this was a dry run.");
         } else if is_ready {
-            run.print("\nSuccess! The set survives the loss of any one site. Log in again for a token that does so too.");
+            run.print(
+                "\nSuccess! The set survives the loss of any one site. Tokens and leases from before stay at their site: log in again.",
+            );
         }
     }
     let left = || format!("The settings are stored, but automatic failover is not ready: {}", go_text(&failover["reason"]));

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::view::Target;
+use super::{Method, Target};
 use crate::failure::Failure;
 
 const PLACEHOLDERS: [&str; 4] = ["{host}", "{address}", "{node}", "{site}"];
@@ -23,8 +23,15 @@ impl RestartCommand {
         Err(Failure::local(format!("-exec must name the node, with one of {}", PLACEHOLDERS.join(", "))))
     }
 
+    /// The values need no quotes, so a placeholder works inside and outside of them.
+    fn script(&self, target: &Target) -> String {
+        values_of(target).into_iter().fold(self.0.clone(), |script, (placeholder, value)| script.replace(placeholder, value))
+    }
+}
+
+impl Method for RestartCommand {
     /// Checks the names that a server has chosen. `ssh` would pass them to a second shell.
-    pub fn check(&self, target: &Target) -> Result<(), Failure> {
+    fn check(&self, target: &Target) -> Result<(), Failure> {
         for (placeholder, name) in values_of(target) {
             let marks: &[u8] = if ["{host}", "{address}"].contains(&placeholder) { b"-._:/[]" } else { b"-._" };
             let is_plain = !name.starts_with('-') && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || marks.contains(&byte));
@@ -35,8 +42,7 @@ impl RestartCommand {
         Ok(())
     }
 
-    /// Runs the command for `target`.
-    pub fn run(&self, target: &Target, timeout: Duration) -> Result<(), Failure> {
+    fn run(&self, target: &Target, timeout: Duration) -> Result<(), Failure> {
         self.check(target)?;
         let failed = |reason: &dyn std::fmt::Display| Failure::remote(format!("Stopped. The command for {target} has failed: {reason}"));
         let mut child = Command::new("sh")
@@ -57,11 +63,6 @@ impl RestartCommand {
                 None => sleep(POLL_INTERVAL),
             }
         }
-    }
-
-    /// The values need no quotes, so a placeholder works inside and outside of them.
-    fn script(&self, target: &Target) -> String {
-        values_of(target).into_iter().fold(self.0.clone(), |script, (placeholder, value)| script.replace(placeholder, value))
     }
 }
 

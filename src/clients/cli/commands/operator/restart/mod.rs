@@ -24,7 +24,8 @@ use crate::prompt;
 use crate::survey::{NODE_FLAG, NodeClient, NodeStatus, confirmed_nodes, probe_all};
 use exec::RestartCommand;
 use journal::Journal;
-use view::{Target, View};
+pub use view::Target;
+use view::View;
 
 pub const COMMANDS: &[Command] = &[Command {
     name: "operator restart",
@@ -39,7 +40,8 @@ pub const COMMANDS: &[Command] = &[Command {
         Flag::switch("all", "Restart all nodes. Required."),
         Flag::text("exec", "Shell command that restarts one node. {host}, {address}, {node} and {site} become its arguments."),
         NODE_FLAG,
-        Flag::time("timeout", "Time for each node to return and catch up. Default: 5m."),
+        TIMEOUT,
+        Flag::switch("migrate", "Carry out the change of the seal that the configurations of the nodes have."),
         Flag::switch("again", "Also restart the nodes that an interrupted run has restarted in the last hour."),
         Flag::switch("dry-run", "Run all checks, print the order, and restart nothing."),
     ],
@@ -47,6 +49,7 @@ pub const COMMANDS: &[Command] = &[Command {
     run: restart,
 }];
 
+pub const TIMEOUT: Flag = Flag::time("timeout", "Time for each node to return and catch up. Default: 5m.");
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
@@ -60,11 +63,30 @@ fn id_of(finding: &Finding) -> FindingId {
     (finding.name.clone(), finding.site.clone(), finding.node.clone())
 }
 
+/// A way to restart one node.
+pub trait Method {
+    /// Checks that `target` can be restarted this way, and changes nothing.
+    fn check(&self, target: &Target) -> Result<(), Failure>;
+    /// Restarts `target`.
+    fn run(&self, target: &Target, timeout: Duration) -> Result<(), Failure>;
+}
+
+/// What a run does besides restarting.
+pub struct Options {
+    /// Whether nodes that wait for a migration of their seal get the keys for it.
+    pub migrates: bool,
+    /// Whether the nodes that an interrupted run has restarted are restarted again.
+    pub starts_again: bool,
+}
+
 struct Restart<'a> {
     run: &'a Invocation,
     client: Client,
     nodes: Vec<NodeClient>,
-    keys: Vec<Secret<String>>,
+    keys: RefCell<Vec<Secret<String>>>,
+    migrates: bool,
+    /// The confirmed URLs of other sites than that of `-site`.
+    excluded: BTreeSet<String>,
     timeout: Duration,
     /// The findings from before the first restart.
     tolerated: RefCell<BTreeSet<FindingId>>,
@@ -80,13 +102,23 @@ fn restart(run: &mut Invocation) -> Outcome {
     if command.is_none() && !is_dry_run {
         return Err(Failure::local("-exec is required, such as -exec='ssh {host} sudo systemctl restart coffer'"));
     }
-    let client = run.client()?;
-    let nodes = confirmed_nodes(run, &client)?;
+    let options = Options { migrates: run.is("migrate"), starts_again: run.is("again") };
+    restart_with(run, command.as_ref().map(|command| command as &dyn Method), &options)
+}
+
+/// Restarts the nodes of the set, or those of `-site`. Only a dry run needs no `command`.
+pub fn restart_with(run: &mut Invocation, command: Option<&dyn Method>, options: &Options) -> Outcome {
+    let (client, is_dry_run) = (run.client()?, run.is("dry-run"));
+    let nodes = confirmed_nodes(run, &client, None)?;
+    let selected = confirmed_nodes(run, &client, run.text("site"))?;
+    let excluded =
+        nodes.iter().map(NodeClient::url).filter(|url| selected.iter().all(|node| node.url() != *url)).map(str::to_owned).collect();
     let timeout = run.parsed.time("timeout").map_or(TIMEOUT_DEFAULT, coffer_types::Ttl::duration);
-    let mut restart = Restart { run, client, nodes, keys: Vec::new(), timeout, tolerated: RefCell::default() };
-    let mut journal = Journal::open(&restart.nodes, run.is("again"))?;
+    let (keys, tolerated) = Default::default();
+    let restart = Restart { run, client, nodes, keys, migrates: options.migrates, excluded, timeout, tolerated };
+    let mut journal = Journal::open(&selected, options.starts_again)?;
     let view = restart.prepare(is_dry_run)?;
-    let pending = view.pending(journal.done());
+    let pending = restart.pending(&view, &journal);
     for target in &pending {
         view.clearance(target).map_err(|refusal| Failure::remote(format!("Nothing was restarted. Without {target}, {refusal}.")))?;
         command.iter().try_for_each(|command| command.check(target))?;
@@ -95,7 +127,7 @@ fn restart(run: &mut Invocation) -> Outcome {
         run.warn(&format!("Continuing an interrupted run, which has restarted {} nodes. -again repeats them.", journal.done().len()));
     }
     let (targets, has_upgraded) = match command {
-        Some(command) if !is_dry_run => restart.restart_all(view, &command, &mut journal)?,
+        Some(command) if !is_dry_run => restart.restart_all(view, command, &mut journal)?,
         _ => (pending, false),
     };
     if run.is_structured() {
@@ -115,7 +147,7 @@ fn restart(run: &mut Invocation) -> Outcome {
 
 impl Restart<'_> {
     /// Reads the keys, and unseals the node that an interrupted run has left sealed.
-    fn prepare(&mut self, is_dry_run: bool) -> Result<View, Failure> {
+    fn prepare(&self, is_dry_run: bool) -> Result<View, Failure> {
         let mut statuses = Vec::new();
         for (node, status) in self.nodes.iter().zip(probe_all(&self.nodes)) {
             let advice = "Start it, or remove it from its cluster and from the list";
@@ -126,7 +158,7 @@ impl Restart<'_> {
             );
         }
         if !is_dry_run {
-            self.keys = prompt::unseal_keys(statuses.iter().filter_map(NodeStatus::threshold).max().unwrap_or(0), self.run.may_ask())?;
+            self.read_keys(statuses.iter().filter_map(NodeStatus::threshold).max().unwrap_or(0))?;
         }
         let sealed: Vec<&NodeClient> =
             self.nodes.iter().zip(&statuses).filter(|(_, status)| status.is_sealed()).map(|(node, _)| node).collect();
@@ -141,15 +173,26 @@ impl Restart<'_> {
             }
         };
         view.problems.iter().for_each(|finding| self.run.warn(&describe(finding)));
-        self.tolerated = RefCell::new(view.problems.iter().map(id_of).collect());
+        self.tolerated.replace(view.problems.iter().map(id_of).collect());
         Ok(view)
     }
 
+    fn read_keys(&self, count: u8) -> Result<(), Failure> {
+        if self.keys.borrow().len() < usize::from(count) {
+            self.keys.replace(prompt::unseal_keys(count, self.run.may_ask())?);
+        }
+        Ok(())
+    }
+
+    fn pending(&self, view: &View, journal: &Journal) -> Vec<Target> {
+        view.pending(&(journal.done() | &self.excluded))
+    }
+
     /// Returns the restarted nodes, and whether any was upgraded.
-    fn restart_all(&self, mut view: View, command: &RestartCommand, journal: &mut Journal) -> Result<(Vec<Target>, bool), Failure> {
+    fn restart_all(&self, mut view: View, command: &dyn Method, journal: &mut Journal) -> Result<(Vec<Target>, bool), Failure> {
         let mut restarted = Vec::new();
         let mut former_primary = None;
-        while let Some(target) = view.pending(journal.done()).into_iter().next() {
+        while let Some(target) = self.pending(&view, journal).into_iter().next() {
             let refused = |refusal| Failure::remote(format!("Stopped. Without {target}, {refusal}."));
             match view.clearance(&target).map_err(refused)? {
                 Clearance::Stop => {}
@@ -159,7 +202,7 @@ impl Restart<'_> {
                     former_primary = Some(target.site.clone());
                 }
             }
-            self.run.warn(&format!("[{}/{}] Restarting {target}", journal.done().len() + 1, self.nodes.len()));
+            self.run.warn(&format!("[{}/{}] Restarting {target}", journal.done().len() + 1, self.nodes.len() - self.excluded.len()));
             self.restart_node(&target, command)?;
             journal.record(&target.url)?;
             view = self.settle(Some(&target))?;
@@ -168,6 +211,12 @@ impl Restart<'_> {
         if let Some(site) = former_primary {
             self.switch_over(&site)?;
         }
+        self.wait("no node waits for a migration of its seal", || {
+            let statuses =
+                self.nodes.iter().zip(probe_all(&self.nodes)).filter(|(node, _)| self.migrates && !self.excluded.contains(node.url()));
+            let mut waiting = statuses.filter(|(_, status)| !status.as_ref().is_ok_and(|status| !status.awaits_migration()));
+            waiting.next().map_or(Ok(()), |(node, _)| Err(format!("{} does", node.url())))
+        })?;
         journal.remove()?;
         let has_upgraded = restarted.iter().any(|target| view.is_upgraded(target));
         Ok((restarted, has_upgraded))
@@ -192,7 +241,7 @@ impl Restart<'_> {
         self.settle(None).map(drop)
     }
 
-    fn restart_node(&self, target: &Target, command: &RestartCommand) -> Result<(), Failure> {
+    fn restart_node(&self, target: &Target, command: &dyn Method) -> Result<(), Failure> {
         let node = self.node(target)?;
         let before = node.instance().map_err(|error| Failure::remote(format!("Stopped. {target} does not respond: {error}")))?;
         command.run(target, self.timeout)?;
@@ -202,9 +251,21 @@ impl Restart<'_> {
     }
 
     fn unseal(&self, node: &NodeClient) -> Result<(), Failure> {
-        if node.probe().is_ok_and(|status| status.is_sealed() && status.threshold().is_some()) {
-            let advice = "The node is sealed now, and no other was restarted after it. Run `operator unseal -all` with the current keys.";
-            node.unseal(&self.keys).map_err(|failure| failure.with_advice(advice))?;
+        let advice = "The node is sealed now, and no other was restarted after it.";
+        match node.probe().ok().filter(NodeStatus::is_sealed) {
+            Some(status) if status.awaits_migration() => {
+                if !self.migrates {
+                    let next = "If all nodes of its site have the new seal in their configuration, run this command with -migrate.";
+                    return Err(Failure::remote(format!("Stopped. {} waits for a migration of its seal. {advice} {next}", node.url())));
+                }
+                let migrated = self.read_keys(status.key_count()).and_then(|()| node.migrate(&self.keys.borrow()));
+                migrated.map_err(|failure| failure.with_advice(&format!("{advice} Run this command again, with the current keys.")))?;
+            }
+            Some(status) if status.threshold().is_some() => {
+                let unsealed = self.read_keys(status.key_count()).and_then(|()| node.unseal(&self.keys.borrow()));
+                unsealed.map_err(|failure| failure.with_advice(&format!("{advice} Run `operator unseal -all` with the current keys.")))?;
+            }
+            _ => {}
         }
         let is_unsealed = || node.probe().and_then(|status| if status.is_sealed() { Err("it is sealed".to_owned()) } else { Ok(()) });
         self.wait(&format!("{} is unsealed", node.url()), is_unsealed)

@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::survey::{NodeClient, NodeStatus, probe_all, read_report};
 
 /// A node to restart.
-pub(super) struct Target {
+pub struct Target {
     pub site: String,
     pub node: String,
     pub url: String,

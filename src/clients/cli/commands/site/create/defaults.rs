@@ -6,6 +6,7 @@ use super::programs::{Set, parse};
 use crate::commands::site::items;
 use crate::failure::Failure;
 use crate::invocation::Invocation;
+use coffer_types::Secret;
 
 const AUDIT_FILE: &str = "/var/log/coffer/audit.log";
 const BACKUP_FOLDER: &str = "/var/lib/coffer-backups";
@@ -34,14 +35,21 @@ pub(super) fn apply(run: &Invocation, set: &Set, disk_free_bytes: u64) -> Result
 }
 
 /// Raises the protection of a set that has got another site. Returns a sentence about the result.
-pub(super) fn protect(run: &Invocation, set: &Set) -> Result<&'static str, Failure> {
+///
+/// With the administrator's `password`, the operator's token is replaced by a portable one.
+pub(super) fn protect(run: &Invocation, set: &Set, password: Option<Secret<String>>) -> Result<&'static str, Failure> {
     let topology: serde_json::Value = set.read("sys/replication/topology")?;
     let sites = items(&topology["performance"]["members"]).iter().filter(|member| member["filtered"] != true).count();
     match run.text("durability") {
         Some("async") => Ok("The protection is unchanged."),
         None if sites >= 3 => {
             run.warn(set.run(&["site", "protect"], None)?.expose().trim_end());
-            Ok("The set is protected.")
+            let token = set.read("auth/token/lookup-self")?;
+            let admin = token["path"].as_str().and_then(|path| path.strip_prefix("auth/userpass/login/")).zip(password);
+            Ok(match admin.map(|(name, password)| log_in(name, password.expose())) {
+                Some(Ok(_)) => "The set is protected. You are logged in again, with a token for all sites.",
+                _ => "The set is protected.",
+            })
         }
         _ => {
             if set.read(CONFIG)?["durability"] == "async" {

@@ -3,6 +3,7 @@
 //!
 //! Each step finds its state on the machines and in the operator's files, so an interrupted command continues when it is run again.
 
+pub(super) mod configure;
 mod defaults;
 mod key_folder;
 pub(super) mod nodes;
@@ -30,7 +31,6 @@ use coffer_types::{Clock, Secret, SystemClock, Timestamp, hcl};
 use key_folder::{KeyFolder, PASSWORD, ROOT_TOKEN};
 use programs::{Machines, Set, parse};
 
-const EXEC_DEFAULT: &str = "ssh {host} sudo coffer";
 const NEW_SET_FLAGS: [&str; 3] = ["key-shares", "key-threshold", "new"];
 const FIRST_SITE_FLAGS: [&str; 3] = ["admin", "audit-file", "backup-folder"];
 
@@ -116,10 +116,7 @@ impl<'a> Creation<'a> {
         if run.text("durability").is_some_and(|level| !["async", "sync"].contains(&level) || is_first) {
             return Err(Failure::local("-durability must be async or sync, and applies only to a further site"));
         }
-        let exec = run.text("exec").unwrap_or(EXEC_DEFAULT);
-        if !exec.contains("{host}") && !exec.contains("{address}") {
-            return Err(Failure::local("-exec must name the machine, with {host} or {address}"));
-        }
+        let machines = Machines::from_flag(run)?;
         let nodes = addresses.iter().map(|text| NodeAddress::parse(text)).collect::<Result<Vec<_>, _>>().map_err(Failure::local)?;
         if let Some((_, twice)) = nodes.iter().enumerate().find(|(at, node)| nodes[..*at].contains(node)) {
             return Err(Failure::local(format!("{twice} is named twice")));
@@ -127,7 +124,7 @@ impl<'a> Creation<'a> {
         let folder = SetFolder::locate()?;
         let keys = run.text("keys").map_or_else(|| beside(&folder, "keys"), PathBuf::from);
         let keys = KeyFolder(std::path::absolute(keys).map_err(|error| Failure::local(format!("-keys: {error}")))?);
-        Ok(Self { run, site, nodes, machines: Machines(exec.to_owned()), folder, keys, entered_shares: OnceCell::new() })
+        Ok(Self { run, site, nodes, machines, folder, keys, entered_shares: OnceCell::new() })
     }
 
     /// Returns the state of each machine, or names all that are not ready.
@@ -160,17 +157,21 @@ impl<'a> Creation<'a> {
     }
 
     fn check_machine(&self, node: &NodeAddress) -> Result<MachineState, Failure> {
+        self.check_release(node)?;
+        parse(&self.step(node, "check", &[], "")?)
+    }
+
+    fn check_release(&self, node: &NodeAddress) -> Result<(), Failure> {
         let version = self.machines.run(node, &["version"], "")?;
         let (theirs, ours) = (version.expose().trim(), version_text("coffer"));
         if theirs != ours.trim() {
             return Err(Failure::remote(format!("{node} has {theirs:?}, and this computer {:?}: install the same release", ours.trim())));
         }
-        parse(&self.step(node, "check", &[], "")?)
+        Ok(())
     }
 
     fn step(&self, node: &NodeAddress, step: &str, flags: &[String], input: &str) -> Result<Secret<String>, Failure> {
-        let own = ["setup".to_owned(), format!("-step={step}"), format!("-site={}", self.site), format!("-address={node}")];
-        self.machines.run(node, &Vec::from_iter(own.iter().chain(flags).map(String::as_str)), input)
+        self.machines.step(self.site, node, step, flags, input)
     }
 
     fn begin_set(&self, states: &[MachineState]) -> Result<String, Failure> {
@@ -237,10 +238,22 @@ impl<'a> Creation<'a> {
         parse(&self.step(first, "initialize", &flags, &json!(grant).to_string())?)
     }
 
+    fn root_authority(&self) -> Result<Authority, Failure> {
+        self.folder.authority()?.ok_or_else(|| Failure::local(format!("{} lacks ca.crt or ca.key", self.folder.path().display())))
+    }
+
+    /// Gives the cluster of `node` an authority with which that node renews its certificate.
+    fn store_authority(&self, set: &Set, node: &NodeAddress) -> Result<(), Failure> {
+        let authority = self.root_authority()?.generate_intermediate(self.site, std::slice::from_ref(node), SystemClock.now())?;
+        let request =
+            json!({ "addresses": [node.api_url()], "certificate": authority.certificate(), "private_key": authority.key().expose() });
+        set.run(&["write", &format!("-address={}", node.api_url()), "sys/sites/authority", "-"], Some(&request.to_string())).map(drop)
+    }
+
     fn add_site(&self, states: &[MachineState]) -> Result<String, Failure> {
         let set = Set { token: None };
         self.join(&set, &self.nodes, states, states[0].stage == Some(Stage::Done))?;
-        defaults::protect(self.run, &set).map(str::to_owned)
+        defaults::protect(self.run, &set, self.keys.read(PASSWORD)?).map(str::to_owned)
     }
 
     /// Lets `nodes` join, and unseals them. The invitation is kept until then, because a new site accepts no token for another one.

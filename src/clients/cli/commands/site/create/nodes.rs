@@ -1,14 +1,18 @@
-//! `node add`, `remove` and `replace`: change the machines of a running site. None of them erases data.
+//! `node add`, `move`, `remove` and `replace`: change the machines of a running site. None of them erases data.
 
 use serde_json::{Value, json};
 
 use super::programs::{Set, parse};
 use super::{Creation, DRY_RUN, EXEC, FORMAT, KEYS};
 use crate::command::{Command, OutputKind};
+use crate::commands::setup::steps::{Grant, Move};
+use crate::commands::site::invite::check_hosts;
 use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
 use crate::set_folder::{ListedNode, SetFolder};
+use crate::survey::accepts_connections;
 use coffer_authority::NodeAddress;
+use coffer_types::{Clock, SystemClock};
 
 pub const COMMANDS: &[Command] = &[
     Command {
@@ -19,6 +23,15 @@ pub const COMMANDS: &[Command] = &[
         flags: &[KEYS, EXEC, DRY_RUN, FORMAT],
         prints: OutputKind::Log,
         run: add,
+    },
+    Command {
+        name: "node move",
+        summary: "Give a node another address of its machine through ssh, with its data",
+        arguments: "OLD NEW",
+        examples: &["node move 10.0.1.1 10.0.9.1"],
+        flags: &[KEYS, EXEC, DRY_RUN, FORMAT],
+        prints: OutputKind::Log,
+        run: move_node,
     },
     Command {
         name: "node remove",
@@ -68,6 +81,40 @@ fn replace(run: &mut Invocation) -> Outcome {
     show(run, &listed.site, &format!("{} has replaced {old}, whose machine still has its data: erase that.", run.arg(1)))
 }
 
+fn move_node(run: &mut Invocation) -> Outcome {
+    run.expect_args(2, 2)?;
+    let old = NodeAddress::parse(run.arg(0)).map_err(Failure::local)?;
+    // An interrupted run may have changed the list already.
+    let site = find(run.arg(0)).or_else(|failure| find(run.arg(1)).map_err(|_| failure))?.1.site;
+    let creation = Creation::new(run, &site, &run.parsed.args[1..])?;
+    let (new, folder, listed) = (&creation.nodes[0], &creation.folder, creation.folder.nodes()?);
+    if [&old, new].iter().all(|address| listed.iter().any(|node| node.url == address.api_url())) {
+        return Err(Failure::local(format!("{new} is the address of a listed node")));
+    }
+    check_hosts(run, &creation.nodes, listed.iter().filter(|node| node.site != site))?;
+    let root = creation.root_authority()?;
+    creation.check_release(new)?;
+    if folder.urls_of(&site)?.len() > 1 && accepts_connections(&old.api_url()) {
+        let others = Peers::read(&site, &old)?;
+        if others.healthy_voters * 2 <= others.voters + 1 {
+            return Err(Failure::remote(format!("While {old} restarts, {site:?} would lack a majority. To accept that, stop it first.")));
+        }
+    }
+    if !run.is("dry-run") {
+        let authority = root.generate_intermediate(&site, &creation.nodes, SystemClock.now())?;
+        let (certificate, private_key) = (authority.certificate().to_owned(), authority.key().expose().clone());
+        let grant = Grant { ca_pem: root.certificate().to_owned(), certificate, private_key, config: None };
+        creation.step(new, "move", &[], &json!(Move { former: old.api_url(), grant }).to_string())?;
+        folder.update_nodes(|node| node.url == old.api_url(), &[ListedNode { url: new.api_url(), site: site.clone() }])?;
+        creation.unseal(&SET, &creation.nodes)?;
+        creation.await_active(&creation.nodes)?;
+        creation
+            .store_authority(&SET, new)
+            .map_err(|failure| failure.with_advice("The node can't renew its certificate yet: run this again."))?;
+    }
+    show(run, &site, &format!("{old} has moved to {new}. Give clients the new address."))
+}
+
 fn show(run: &Invocation, site: &str, result: &str) -> Outcome {
     let result = if run.is("dry-run") { "Nothing was changed: this was a dry run.".to_owned() } else { format!("Success! {result}") };
     if run.is_structured() {
@@ -96,23 +143,44 @@ fn add_nodes(run: &Invocation, site: &str, addresses: &[String]) -> Result<(), F
 }
 
 fn remove_node(run: &Invocation, address: &NodeAddress, listed: &ListedNode) -> Result<(), Failure> {
-    let (folder, site, id) = (SetFolder::locate()?, &listed.site, address.node_id());
-    let mut others = folder.urls_of(site)?.into_iter().filter(|url| *url != listed.url).map(|url| format!("-address={url}"));
-    let state_at =
-        |at: &str| SET.run(&["read", "-format=json", at, "sys/storage/raft/autopilot/state"], None).and_then(|output| parse(&output));
-    let reached: Option<(Value, String)> = others.find_map(|at| Some((state_at(&at).ok()?, at)));
-    let (state, at) = reached.ok_or_else(|| Failure::remote(format!("No other node of {site:?} responds. Nothing was changed.")))?;
-    let servers = state["data"]["servers"].as_object().cloned().unwrap_or_default();
-    if servers.contains_key(&id) {
-        let voters = Vec::from_iter(servers.iter().filter(|(name, server)| **name != id && server["status"] != "non-voter"));
-        if voters.iter().filter(|(_, server)| server["healthy"] == true).count() * 2 <= voters.len() {
+    let (site, others) = (&listed.site, Peers::read(&listed.site, address)?);
+    if let Some(id) = &others.own_id {
+        if others.healthy_voters * 2 <= others.voters {
             return Err(Failure::remote(format!(
                 "Without {address}, {site:?} would lack a majority of healthy voters. It was not removed."
             )));
         }
         if !run.is("dry-run") {
-            SET.run(&["operator", "raft", "remove-peer", &at, &id], None)?;
+            SET.run(&["operator", "raft", "remove-peer", &others.address_flag, "--", id], None)?;
         }
     }
-    folder.update_nodes(|node| node.url == listed.url && !run.is("dry-run"), &[])
+    SetFolder::locate()?.update_nodes(|node| node.url == listed.url && !run.is("dry-run"), &[])
+}
+
+/// The other members of a node's cluster.
+struct Peers {
+    /// The id of the node itself, if it is a member. A node that has moved keeps its first id.
+    own_id: Option<String>,
+    voters: usize,
+    healthy_voters: usize,
+    /// `-address` of one that responds.
+    address_flag: String,
+}
+
+impl Peers {
+    fn read(site: &str, node: &NodeAddress) -> Result<Self, Failure> {
+        let mut others =
+            SetFolder::locate()?.urls_of(site)?.into_iter().filter(|url| *url != node.api_url()).map(|url| format!("-address={url}"));
+        let state_at =
+            |at: &str| SET.run(&["read", "-format=json", at, "sys/storage/raft/autopilot/state"], None).and_then(|output| parse(&output));
+        let reached: Option<(Value, String)> = others.find_map(|at| Some((state_at(&at).ok()?, at)));
+        let (state, address_flag) =
+            reached.ok_or_else(|| Failure::remote(format!("No other node of {site:?} responds. Nothing was changed.")))?;
+        let servers = state["data"]["servers"].as_object().cloned().unwrap_or_default();
+        let is_own = |server: &Value| server["address"].as_str() == node.cluster_url().strip_prefix("https://");
+        let voters = Vec::from_iter(servers.values().filter(|server| !is_own(server) && server["status"] != "non-voter"));
+        let healthy_voters = voters.iter().filter(|server| server["healthy"] == true).count();
+        let own_id = servers.iter().find(|(_, server)| is_own(server)).map(|(id, _)| id.clone());
+        Ok(Self { own_id, voters: voters.len(), healthy_voters, address_flag })
+    }
 }

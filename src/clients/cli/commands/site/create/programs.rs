@@ -7,9 +7,11 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::failure::Failure;
+use crate::invocation::Invocation;
 use coffer_authority::NodeAddress;
 use coffer_types::Secret;
 
+const EXEC_DEFAULT: &str = "ssh {host} sudo coffer";
 /// Variables that would lead a command to another server than those of the set's folder, or change its output.
 const IGNORED_VARIABLES: [&str; 7] = ["ADDR", "AGENT_ADDR", "CACERT", "FORMAT", "NAMESPACE", "SKIP_VERIFY", "WRAP_TTL"];
 
@@ -33,9 +35,30 @@ pub(super) fn parse<T: DeserializeOwned>(output: &Secret<String>) -> Result<T, F
 }
 
 /// The flag `-exec`.
-pub(super) struct Machines(pub String);
+pub(super) struct Machines(String);
 
 impl Machines {
+    pub(super) fn from_flag(run: &Invocation) -> Result<Self, Failure> {
+        let exec = run.text("exec").unwrap_or(EXEC_DEFAULT);
+        if !exec.contains("{host}") && !exec.contains("{address}") {
+            return Err(Failure::local("-exec must name the machine, with {host} or {address}"));
+        }
+        Ok(Self(exec.to_owned()))
+    }
+
+    /// Runs `setup -step`.
+    pub(super) fn step(
+        &self,
+        site: &str,
+        node: &NodeAddress,
+        step: &str,
+        flags: &[String],
+        input: &str,
+    ) -> Result<Secret<String>, Failure> {
+        let own = ["setup".to_owned(), format!("-step={step}"), format!("-site={site}"), format!("-address={node}")];
+        self.run(node, &Vec::from_iter(own.iter().chain(flags).map(String::as_str)), input)
+    }
+
     /// Runs `coffer` at `address`. The arguments pass two shells, so they must be checked names.
     pub(super) fn run(&self, address: &NodeAddress, args: &[&str], input: &str) -> Result<Secret<String>, Failure> {
         let prefix = self.0.replace("{host}", address.host()).replace("{address}", &address.to_string());

@@ -16,7 +16,7 @@ use coffer_authority::{NodeAddress, NodeCertificate};
 use coffer_types::{Clock, Secret, SystemClock};
 
 /// Longer than an election.
-const ACTIVE_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 pub const ROOT_TOKEN: Command = Command {
@@ -56,14 +56,7 @@ pub fn renew_all(run: &Invocation) -> Outcome {
                 return Ok("still valid");
             }
             creation.step(node, "renew", &[], &issue(&folder, node, &former)?)?;
-            let began = Instant::now();
-            while let Err(failure) = creation.seal_status(node) {
-                if began.elapsed() >= ACTIVE_TIMEOUT {
-                    return Err(failure);
-                }
-                std::thread::sleep(POLL_INTERVAL);
-            }
-            Ok::<_, Failure>("renewed")
+            retry(|| creation.seal_status(node)).map(|_| "renewed")
         };
         match renew() {
             Ok(result) => run.print(&format!("{}: {result}", listed.url)),
@@ -71,6 +64,16 @@ pub fn renew_all(run: &Invocation) -> Outcome {
         }
     }
     if failures.is_empty() { Ok(Ending::Complete) } else { Err(Failure::remote(failures.join("\n"))) }
+}
+
+fn retry<T>(attempt: impl Fn() -> Result<T, Failure>) -> Result<T, Failure> {
+    let began = Instant::now();
+    loop {
+        match attempt() {
+            Err(_) if began.elapsed() < RETRY_TIMEOUT => std::thread::sleep(POLL_INTERVAL),
+            result => return result,
+        }
+    }
 }
 
 impl Creation<'_> {
@@ -95,18 +98,21 @@ impl Creation<'_> {
         Ok(self.entered_shares.get_or_init(|| Secret::new(String::from_iter([stored.expose().as_str()].into_iter().chain(lines)))))
     }
 
+    /// Waits until one of `nodes` knows an active node, and returns that one's URL.
+    pub(super) fn await_active(&self, nodes: &[NodeAddress]) -> Result<String, Failure> {
+        let leader_of =
+            |node| Some(self.probe(node, "sys/leader").ok()?["leader_address"].as_str()?.to_owned()).filter(|url| !url.is_empty());
+        retry(|| {
+            let missing = || Failure::remote(format!("{:?} has no active node: run `operator unseal -all`", self.site));
+            nodes.iter().find_map(leader_of).ok_or_else(missing)
+        })
+    }
+
     /// Generates a root token at the active one of `nodes`.
     pub(super) fn root_token(&self, nodes: &[NodeAddress]) -> Result<Secret<String>, Failure> {
-        let began = Instant::now();
-        let active = loop {
-            if let Some(active) = nodes.iter().find(|node| self.probe(node, "sys/leader").is_ok_and(|status| status["is_self"] == true)) {
-                break active;
-            }
-            if began.elapsed() >= ACTIVE_TIMEOUT {
-                return Err(Failure::remote(format!("{:?} has no active node: run `operator unseal -all`", self.site)));
-            }
-            std::thread::sleep(POLL_INTERVAL);
-        };
+        let url = self.await_active(nodes)?;
+        let unlisted = || Failure::remote(format!("The active node of {:?} is not in the list of nodes: {url:?}", self.site));
+        let active = nodes.iter().find(|node| node.api_url() == url).ok_or_else(unlisted)?;
         let shares = self.ask_for_shares(active)?;
         self.run.warn(&format!("Generating a root token at {active}"));
         let token = self.step(active, "root-token", &["-timeout=30s".to_owned()], shares.expose())?;

@@ -2,9 +2,7 @@
 //!
 //! The first node gets a provisional cluster, whose keys exist only in memory. Until that node is confirmed, a later run discards it.
 
-use std::net::{TcpStream, ToSocketAddrs};
 use std::path::PathBuf;
-use std::time::Duration;
 
 use serde_json::json;
 
@@ -16,22 +14,17 @@ use crate::commands::setup::steps::MachineState;
 use crate::failure::Failure;
 use crate::files::{self, read_if_present};
 use crate::named_file::InputFile;
-use coffer_authority::{Authority, NodeAddress};
+use crate::survey::accepts_connections;
+use coffer_authority::NodeAddress;
 use coffer_snapshot::SnapshotOrigin;
-use coffer_types::{Clock, Secret, SystemClock};
+use coffer_types::Secret;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const PRIMARY: &str = "sys/replication/performance/primary";
 
 impl Creation<'_> {
     /// Exists while a restore is incomplete. Has the root token, once there is one.
     fn marker(&self) -> PathBuf {
         beside(&self.folder, "restoring")
-    }
-
-    fn root_authority(&self) -> Result<Authority, Failure> {
-        let missing = || Failure::local(format!("{} lacks ca.crt or ca.key of the former set", self.folder.path().display()));
-        self.folder.authority()?.ok_or_else(missing)
     }
 
     pub(super) fn check_restore(&self, file: &str, states: &[MachineState]) -> Result<(), Failure> {
@@ -53,7 +46,7 @@ impl Creation<'_> {
         }
         for listed in self.folder.nodes()? {
             let former = NodeAddress::parse(&listed.url).map_err(Failure::local)?;
-            if !self.nodes.contains(&former) && accepts_connections(&former) {
+            if !self.nodes.contains(&former) && accepts_connections(&listed.url) {
                 return Err(Failure::remote(format!(
                     "{former}, a node of the former set, responds. Two sets would revoke each other's credentials: stop it, or see \
                      docs/runbooks/replace-site.md#most-sites-are-lost."
@@ -80,9 +73,7 @@ impl Creation<'_> {
             root.write(&format!("{PRIMARY}/enable"), &json!({}))?;
         }
         // The snapshot has no authority of this site.
-        let authority = self.root_authority()?.generate_intermediate(self.site, std::slice::from_ref(first), SystemClock.now())?;
-        let (certificate, key) = (authority.certificate(), authority.key().expose());
-        root.write("sys/sites/authority", &json!({ "addresses": [first.api_url()], "certificate": certificate, "private_key": key }))?;
+        self.store_authority(&root, first)?;
         self.join(&root, &self.nodes[1..], &states[1..], true)?;
         self.finish_first_site(&root, states)?;
         files::remove(&self.marker())?;
@@ -109,9 +100,4 @@ impl Creation<'_> {
         files::replace(&self.marker(), token.expose(), 0o600, None)?;
         Ok(Set { token: Some(token) })
     }
-}
-
-fn accepts_connections(node: &NodeAddress) -> bool {
-    let sockets = (node.host(), node.port()).to_socket_addrs();
-    sockets.is_ok_and(|mut sockets| sockets.any(|socket| TcpStream::connect_timeout(&socket, CONNECT_TIMEOUT).is_ok()))
 }

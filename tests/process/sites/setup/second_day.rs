@@ -1,0 +1,72 @@
+//! Changes to a set from `site create`, and the advice of `coffer health` in it.
+
+use nix::sys::signal::Signal;
+
+use super::Operator;
+use crate::support::machines::{CREATE, EXEC, NEW_SET};
+
+const KEYS: &str = "cat .config/coffer/set-keys/key-*";
+
+#[test]
+fn one_command_changes_the_seal_of_all_nodes_and_another_one_changes_it_back() {
+    let operator = Operator::new(4);
+    operator.run(&format!("coffer {CREATE} {NEW_SET} -admin=admin eu $m0 $m1 $m2"));
+    operator.eventually("coffer health", "loss of one node");
+    let configure = |flags: &str| format!("{KEYS} | coffer site configure {EXEC} {flags}");
+    operator.run("cp $d1/etc/coffer.hcl before; echo 'default_lease_ttl = \"soon\"' >invalid.hcl");
+    operator.fails(&configure("-timeout=15s invalid.hcl"), "its former configuration again");
+    operator.run("cmp before $d1/etc/coffer.hcl && ! grep soon $d0/etc/coffer.hcl $d2/etc/coffer.hcl");
+
+    operator.prints(&configure("seal.hcl"), "Restarted 3 nodes");
+    operator.run(&format!(
+        "coffer node add {EXEC} eu $m3; for machine in $m0 $m1 $m2 $m3; do ssh $machine sudo systemctl restart coffer; done"
+    ));
+    operator.eventually("coffer health", "Healthy");
+
+    operator.run("sed 's/^}/  disabled = \"true\"\\n}/' seal.hcl >disabled.hcl; : >empty.hcl");
+    operator.prints(&configure("disabled.hcl"), "Restarted 4 nodes");
+    operator.prints(&format!("{}; coffer status", configure("-site=eu empty.hcl")), "Restarted 4 nodes … Seal Type shamir");
+}
+
+#[test]
+fn a_node_moves_with_its_data_and_can_be_removed_afterwards() {
+    let operator = Operator::new(3);
+    operator.run(&format!("coffer {CREATE} {NEW_SET} eu $m0 $m1 $m2"));
+    operator.eventually("coffer health", "loss of one node");
+    let new = operator.machines[0].address.replace("127.0.0.1", "127.0.0.2");
+    operator.fails(&format!("coffer node move {EXEC} $m0 $m1"), "the address of a listed node");
+    operator.fails(&format!("coffer node move {EXEC} $m1 {new}"), "this machine is not the node");
+    for _ in 0..2 {
+        operator.prints(&format!("coffer node move {EXEC} $m0 {new}"), "has moved");
+    }
+    operator.eventually(&format!("coffer health && coffer status -address={new}"), "Healthy … Sealed false");
+    operator.run(&format!("coffer node remove {new}"));
+    operator.eventually("coffer operator raft list-peers | grep -c true", "2");
+}
+
+#[test]
+fn health_tells_a_frozen_node_from_a_stopped_one_and_its_advice_repairs_both() {
+    let operator = Operator::new(3);
+    operator.run(&format!("coffer {CREATE} {NEW_SET} -include=seal.hcl eu $m0 $m1 $m2"));
+    operator.eventually("coffer health", "loss of one node");
+    operator.machines[2].signal(Signal::SIGSTOP);
+    operator.eventually("coffer health || true", "its process is frozen. Restart it.");
+    operator.run("ssh $m2 sudo systemctl stop coffer");
+    operator.eventually("coffer health || true", "its server is not running. Start it. If it is lost: `coffer node replace");
+    operator.run("ssh $m2 sudo systemctl restart coffer");
+    operator.eventually("coffer health", "Healthy");
+}
+
+#[test]
+fn health_notices_a_snapshot_that_is_gone_and_a_folder_that_the_next_primary_can_not_write() {
+    let operator = Operator::new(2);
+    operator.run(&format!("coffer {CREATE} {NEW_SET} eu $m0 && coffer {CREATE} us $m1"));
+    operator.eventually("mv backups/*.snap . && echo moved", "moved");
+    operator.eventually("coffer health || true", "its newest file is gone");
+    operator.run("mv *.snap backups");
+    operator.eventually("coffer health", "Healthy");
+    operator.run("mv backups saved && touch backups");
+    operator.eventually("coffer health || true", "As the primary, us could not save … it can't write to");
+    operator.run("rm backups && mv saved backups");
+    operator.eventually("coffer health", "Healthy");
+}
