@@ -235,8 +235,12 @@ impl Connection {
     /// # Errors
     /// If a setting is invalid, or a header is reserved.
     pub fn read(parsed: &Parsed) -> Result<Self, Failure> {
+        Self::of_site(parsed, parsed.text("site"))
+    }
+
+    /// Like [`Self::read`], with `site` in place of the flag.
+    pub(crate) fn of_site(parsed: &Parsed, site: Option<&str>) -> Result<Self, Failure> {
         const ADDRESSES: [(&str, &str); 2] = [("agent-address", "AGENT_ADDR"), ("address", "ADDR")];
-        let site = parsed.text("site");
         if let Some((flag, _)) = ADDRESSES.iter().find(|(flag, _)| site.is_some() && parsed.has(flag)) {
             return Err(Failure::local(format!("-site and -{flag} exclude each other")));
         }

@@ -1,5 +1,6 @@
 //! `jobs`: long work of the server, and the wait of commands that start it.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -10,11 +11,13 @@ use crate::call::ApiCall;
 use crate::call_error::CallError;
 use crate::client::Client;
 use crate::command::{Command, OutputKind};
+use crate::config::{Connection, environment};
 use crate::failure::{Ending, Failure, Outcome};
 use crate::fields::text;
 use crate::invocation::{Invocation, members_of};
 use crate::output::table;
 use crate::progress::with_line;
+use crate::set_folder::SetFolder;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const BAR_WIDTH: u64 = 30;
@@ -61,7 +64,8 @@ fn jobs(run: &mut Invocation) -> Outcome {
         run.run_action(&ApiCall::post(format!("sys/jobs/{id}/{action}"), json!({})), &format!("Error changing job {id}"))?;
         run.print_message(&format!("Success! {result} job: {id}"));
     } else {
-        let job = read(&client, &id)?.ok_or_else(|| Failure::remote(format!("This cluster has no job {id}")))?;
+        let job = read(&client, &id)?
+            .ok_or_else(|| Failure::remote(format!("This cluster has no job {id}. Name the site of a job with -site.")))?;
         if !run.is("wait") {
             run.show_members(&coffer_types::object(job));
         }
@@ -73,23 +77,61 @@ fn jobs(run: &mut Invocation) -> Outcome {
     Ok(Ending::Complete)
 }
 
+/// Returns the sites of the set, if the command names none of them and the list of nodes has several.
+fn listed_sites(run: &Invocation, client: &Client) -> Result<BTreeSet<String>, Failure> {
+    let has_target = ["site", "address", "agent-address"].iter().any(|flag| run.parsed.has(flag))
+        || ["ADDR", "AGENT_ADDR"].iter().any(|name| environment(name).is_some());
+    let nodes = if has_target || client.explains() { Vec::new() } else { SetFolder::locate().map_or(Ok(Vec::new()), |set| set.nodes())? };
+    let sites = BTreeSet::from_iter(nodes.into_iter().map(|node| node.site));
+    Ok(if sites.len() > 1 && !sites.contains("") { sites } else { BTreeSet::new() })
+}
+
+/// Returns the jobs of `sites`, each with its `site`. Removes those from `sites` that return none, with a warning.
+fn read_sites(run: &Invocation, client: &Client, sites: &mut BTreeSet<String>) -> Result<Vec<Value>, Failure> {
+    let (mut jobs, mut failures) = (Vec::new(), Vec::new());
+    for site in sites.clone() {
+        let at_site = Client::new(Connection::of_site(&run.parsed, Some(&site))?, client.token().cloned(), None, &run.program);
+        match read_all(&at_site) {
+            Ok(listed) => jobs.extend(listed.into_iter().filter(Value::is_object).map(|mut job| {
+                job["site"] = site.as_str().into();
+                job
+            })),
+            Err(error) => failures.push((sites.take(&site).unwrap_or_default(), error.during("Error listing jobs"))),
+        }
+    }
+    for (site, failure) in failures {
+        if sites.is_empty() {
+            return Err(failure);
+        }
+        let reason = if failure.status == Some(403) { "your token is not valid there" } else { &failure.text };
+        run.warn(&format!("WARNING! The jobs of {site:?} are not included: {reason}"));
+    }
+    Ok(jobs)
+}
+
 fn list(run: &Invocation, client: &Client) -> Outcome {
-    let mut jobs = read_all(client).map_err(|error| error.during("Error listing jobs"))?;
+    let mut sites = listed_sites(run, client)?;
+    let mut jobs = match sites.is_empty() {
+        true => read_all(client).map_err(|error| error.during("Error listing jobs"))?,
+        false => read_sites(run, client, &mut sites)?,
+    };
     jobs.sort_by(|one, other| text(one, "start_time").cmp(text(other, "start_time")));
+    let headings = ["Site", "ID", "Type", "Path", "State", "Progress", "Error"];
+    let first_column = usize::from(sites.is_empty());
     let row = |job: &Value| {
         let progress = format!("{}/{}", job["done"], job["total"]);
-        [text(job, "id"), text(job, "type"), text(job, "path"), text(job, "state"), &progress, text(job, "error")]
-            .map(str::to_owned)
-            .to_vec()
+        let cells =
+            [text(job, "site"), text(job, "id"), text(job, "type"), text(job, "path"), text(job, "state"), &progress, text(job, "error")];
+        cells.map(str::to_owned)[first_column..].to_vec()
     };
     if run.is_structured() {
         run.print_structured(&jobs.into());
-    } else if jobs.is_empty() {
+    } else if !jobs.is_empty() {
+        run.print_message(table::with_heading(&headings[first_column..], jobs.iter().map(row).collect()).trim_end());
+    } else if sites.is_empty() {
         run.print_message("This cluster has no jobs.");
     } else {
-        run.print_message(
-            table::with_heading(&["ID", "Type", "Path", "State", "Progress", "Error"], jobs.iter().map(row).collect()).trim_end(),
-        );
+        run.print_message(&format!("These sites have no jobs: {}.", Vec::from_iter(sites).join(", ")));
     }
     Ok(Ending::Complete)
 }

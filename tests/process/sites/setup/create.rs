@@ -41,6 +41,9 @@ fn three_commands_make_a_protected_audited_set_with_backups() {
     commands.iter().for_each(|command| operator.prints(command, "Success!"));
     operator.eventually("coffer health", "any one site");
     assert_eq!(keys(), before);
+    operator.prints("coffer jobs", "These sites have no jobs: ap, eu, us.");
+    operator.run("coffer secrets enable -site=us -local -path=own kv && coffer secrets move -site=us own moved");
+    operator.prints("coffer jobs", "Site ID … us … own/");
 
     operator.run("coffer write sys/replication/config auto_failover=false durability=async");
     operator.eventually("coffer health || [ $? = 3 ]", "less protection than intended");
@@ -152,6 +155,7 @@ fn the_keys_alone_give_a_root_token_while_the_primary_and_the_audit_device_are_a
     operator.fails(&format!("cat held/key-[12] | {command}"), "key 3 of 3");
     operator.fails(&format!("cat held/key-[12] held/admin-password | {command}"), "Error generating a root token");
     operator.prints(&format!("cat held/key-[245] | {command} >token; VAULT_TOKEN=$(cat token) coffer audit list -site=us"), "file/");
+    operator.fails("VAULT_TOKEN=$(cat token) coffer secrets list -site=us", "Code: 500");
     operator.run("cmp before $d1/etc/coffer.hcl && ! grep unauthenticated $d2/etc/coffer.hcl");
     operator.eventually("coffer operator generate-root -site=us -status", "permission denied");
 }

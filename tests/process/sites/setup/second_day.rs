@@ -70,3 +70,21 @@ fn health_notices_a_snapshot_that_is_gone_and_a_folder_that_the_next_primary_can
     operator.run("rm backups && mv saved backups");
     operator.eventually("coffer health", "Healthy");
 }
+
+#[test]
+fn a_failed_reload_stops_a_restart_until_the_advice_is_followed() {
+    let operator = Operator::new(3);
+    operator.run(&format!("coffer {CREATE} {NEW_SET} -include=seal.hcl eu $m0 $m1 $m2"));
+    operator.run("cp $d1/etc/coffer.hcl before; echo '{' >>$d1/etc/coffer.hcl; sh $MACHINES/unit $d1 reload");
+    operator.eventually("coffer health || true", "could not reload … Correct the file, and send the node SIGHUP.");
+    operator.fails("coffer operator restart -all -dry-run", "Nothing was restarted. warning (reload_failed)");
+    operator.run("cp before $d1/etc/coffer.hcl; sh $MACHINES/unit $d1 reload");
+    operator.eventually("coffer health && coffer operator restart -all -dry-run", "Healthy … survives each restart");
+}
+
+#[test]
+fn a_machine_with_another_seal_is_told_so_at_once() {
+    let operator = Operator::with_first_node(2, "-include=seal.hcl");
+    operator.fails("coffer site invite -add eu $m1 >eu; join $m1 eu", "mismatching seal types … the seal of the other nodes");
+    operator.prints("join $m1 eu -include=seal.hcl", "is a node of the site");
+}

@@ -183,8 +183,15 @@ fn join_cluster(run: &Invocation, server: &LocalServer<'_>, invitation: &Invitat
         let status = server.seal_status()?;
         let waits_for_shares = status["initialized"] == true && status["recovery_seal"] != true;
         let reason = || texts(&status["warnings"]).into_iter().reduce(|all, next| format!("{all}; {next}"));
-        if waits_for_shares || status["sealed"] == false { Ok(()) } else { Err(reason().unwrap_or_else(|| "it is sealed".to_owned())) }
-    })
+        match reason() {
+            _ if waits_for_shares || status["sealed"] == false => Ok(Ok(())),
+            // Waiting can't repair this.
+            Some(reason) if reason.contains("mismatching seal types") => {
+                Ok(Err(Failure::local(format!("{reason}\nRun this command again, with the seal of the other nodes in -include."))))
+            }
+            reason => Err(reason.unwrap_or_else(|| "it is sealed".to_owned())),
+        }
+    })?
 }
 
 fn is_of_site(status: &Value, invitation: &Invitation) -> bool {

@@ -4,7 +4,7 @@ mod exec;
 mod journal;
 mod view;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -56,6 +56,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Findings that are no longer tolerated once they have ended. Others may only be absent because their node has restarted.
 const OF_LINKS: [Kind; 4] = [Kind::NoSecondaryInSync, Kind::SecondaryDisconnected, Kind::ReplicationLag, Kind::FailoverNotReady];
 
+/// Lasting conditions that an earlier release may not report. They don't stop an upgrade that reveals them.
+const OF_SETTINGS: [Kind; 6] =
+    [Kind::UnknownSetting, Kind::NoRecoveryKeys, Kind::AuditIncomplete, Kind::ProtectionLowered, Kind::BackupFailing, Kind::BackupNotReady];
+
 /// The name, the site and the node of a finding.
 type FindingId = (String, Option<String>, Option<String>);
 
@@ -90,6 +94,7 @@ struct Restart<'a> {
     timeout: Duration,
     /// The findings from before the first restart.
     tolerated: RefCell<BTreeSet<FindingId>>,
+    has_upgraded: Cell<bool>,
 }
 
 fn restart(run: &mut Invocation) -> Outcome {
@@ -114,8 +119,8 @@ pub fn restart_with(run: &mut Invocation, command: Option<&dyn Method>, options:
     let excluded =
         nodes.iter().map(NodeClient::url).filter(|url| selected.iter().all(|node| node.url() != *url)).map(str::to_owned).collect();
     let timeout = run.parsed.time("timeout").map_or(TIMEOUT_DEFAULT, coffer_types::Ttl::duration);
-    let (keys, tolerated) = Default::default();
-    let restart = Restart { run, client, nodes, keys, migrates: options.migrates, excluded, timeout, tolerated };
+    let (keys, tolerated, has_upgraded) = Default::default();
+    let restart = Restart { run, client, nodes, keys, migrates: options.migrates, excluded, timeout, tolerated, has_upgraded };
     let mut journal = Journal::open(&selected, options.starts_again)?;
     let view = restart.prepare(is_dry_run)?;
     let pending = restart.pending(&view, &journal);
@@ -126,9 +131,9 @@ pub fn restart_with(run: &mut Invocation, command: Option<&dyn Method>, options:
     if !journal.done().is_empty() {
         run.warn(&format!("Continuing an interrupted run, which has restarted {} nodes. -again repeats them.", journal.done().len()));
     }
-    let (targets, has_upgraded) = match command {
+    let targets = match command {
         Some(command) if !is_dry_run => restart.restart_all(view, command, &mut journal)?,
-        _ => (pending, false),
+        _ => pending,
     };
     if run.is_structured() {
         let nodes: Vec<_> = targets.iter().map(|it| json!({ "site": it.site, "node": it.node, "address": it.url })).collect();
@@ -139,7 +144,7 @@ pub fn restart_with(run: &mut Invocation, command: Option<&dyn Method>, options:
     } else {
         run.print(&format!("Success! Restarted {} nodes.", targets.len()));
     }
-    if has_upgraded {
+    if restart.has_upgraded.get() {
         run.warn(&format!("Once you no longer need to go back, finish the upgrade: {} operator finish-upgrade", run.program));
     }
     Ok(Ending::Complete)
@@ -172,6 +177,9 @@ impl Restart<'_> {
                 })?
             }
         };
+        if let Some(finding) = view.problems.iter().find(|finding| finding.name == Kind::ReloadFailed.name()) {
+            return Err(Failure::remote(format!("Nothing was restarted.\n{}", describe(finding))));
+        }
         view.problems.iter().for_each(|finding| self.run.warn(&describe(finding)));
         self.tolerated.replace(view.problems.iter().map(id_of).collect());
         Ok(view)
@@ -188,8 +196,8 @@ impl Restart<'_> {
         view.pending(&(journal.done() | &self.excluded))
     }
 
-    /// Returns the restarted nodes, and whether any was upgraded.
-    fn restart_all(&self, mut view: View, command: &dyn Method, journal: &mut Journal) -> Result<(Vec<Target>, bool), Failure> {
+    /// Returns the restarted nodes.
+    fn restart_all(&self, mut view: View, command: &dyn Method, journal: &mut Journal) -> Result<Vec<Target>, Failure> {
         let mut restarted = Vec::new();
         let mut former_primary = None;
         while let Some(target) = self.pending(&view, journal).into_iter().next() {
@@ -218,8 +226,7 @@ impl Restart<'_> {
             waiting.next().map_or(Ok(()), |(node, _)| Err(format!("{} does", node.url())))
         })?;
         journal.remove()?;
-        let has_upgraded = restarted.iter().any(|target| view.is_upgraded(target));
-        Ok((restarted, has_upgraded))
+        Ok(restarted)
     }
 
     /// A node also transfers its leadership when it is stopped, so a token of another site is no obstacle.
@@ -278,6 +285,10 @@ impl Restart<'_> {
             let present: BTreeSet<FindingId> = view.problems.iter().map(id_of).collect();
             let mut tolerated = self.tolerated.borrow_mut();
             tolerated.retain(|id| present.contains(id) || !OF_LINKS.iter().any(|kind| kind.name() == id.0));
+            self.has_upgraded.update(|before| before || restarted.is_some_and(|target| view.is_upgraded(target)));
+            if self.has_upgraded.get() {
+                tolerated.extend(present.iter().filter(|id| OF_SETTINGS.iter().any(|kind| kind.name() == id.0)).cloned());
+            }
             let new: Vec<String> = view.problems.iter().filter(|finding| !tolerated.contains(&id_of(finding))).map(describe).collect();
             match restarted {
                 _ if !new.is_empty() => Err(new.join("\n")),
