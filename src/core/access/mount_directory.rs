@@ -70,6 +70,10 @@ pub trait MountDirectory: Send + Sync + 'static {
     fn rotated_path(&self, _mount_id: &str, _task: &ExternalTask) -> Result<Option<String>, EngineError> {
         Ok(None)
     }
+    /// Returns the path of a mount, for the log.
+    fn path_of(&self, _mount_id: &str) -> Option<String> {
+        None
+    }
     /// Stores the error of a task that rotates a root credential with its configuration, or removes it after a success.
     ///
     /// # Errors

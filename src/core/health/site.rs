@@ -3,7 +3,7 @@
 use coffer_barrier::Txn;
 use coffer_health::{Expiry, Settings, Site, Work};
 use coffer_sdk::EngineError;
-use coffer_sdk::root_rotation::failing_paths;
+use coffer_sdk::root_rotation::{FailingRotation, failing_paths};
 
 use super::{HealthDeps, HealthReporter};
 use crate::base::{keys, portable};
@@ -18,6 +18,7 @@ const ROWS_MAX: usize = 1000;
 const JOB_FAILURES_MIN: u32 = 3;
 /// The number of issuers, and of failing rotations, that a site names.
 const NAMES_MAX: usize = 8;
+const ERROR_CHARS_MAX: usize = 300;
 
 impl HealthReporter {
     pub(super) async fn own_site(&self) -> Result<Site, EngineError> {
@@ -69,12 +70,14 @@ impl HealthReporter {
         for index in portable::SCOPES.map(keys::irrevocable_leases) {
             work.irrevocable_leases += txn.stored_paths(&index, None, ROWS_MAX)?.len();
         }
-        work.failing_rotations = self.failing_rotations(txn)?;
+        let rotations = self.failing_rotations(txn)?;
+        work.rotation_error = rotations.first().and_then(|first| Some(first.error.as_ref()?.chars().take(ERROR_CHARS_MAX).collect()));
+        work.failing_rotations = rotations.into_iter().map(|rotation| rotation.path).collect();
         Ok(work)
     }
 
     /// Returns the paths of root credentials and static roles that this site fails to rotate.
-    fn failing_rotations(&self, txn: &mut Txn) -> Result<Vec<String>, EngineError> {
+    fn failing_rotations(&self, txn: &mut Txn) -> Result<Vec<FailingRotation>, EngineError> {
         let may = self.deps.ctx.store.capabilities();
         let router = self.deps.mounts.cached_router();
         let mut rotations = self.deps.leases.failing_rotations(txn, ROWS_MAX)?;
@@ -84,7 +87,9 @@ impl HealthReporter {
             let paths = failing_paths(&mut txn.storage(&mount.id, mount.scope, kind.local), NAMES_MAX)?;
             rotations.extend(paths.into_iter().map(|path| (mount.id.to_string(), path)));
         }
-        let complete = |(id, path): (String, String)| router.by_id(&id).map(|mounted| mounted.mount.path.clone() + &path);
+        let complete = |(id, rotation): (String, FailingRotation)| {
+            router.by_id(&id).map(|mounted| FailingRotation { path: mounted.mount.path.clone() + &rotation.path, error: rotation.error })
+        };
         Ok(rotations.into_iter().filter_map(complete).take(NAMES_MAX).collect())
     }
 

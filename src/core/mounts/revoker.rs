@@ -94,6 +94,10 @@ impl MountDirectory for MountTable {
         Ok(of(&table, mount_id).and_then(|(_, (_, engine))| engine.engine().rotated_path(task)))
     }
 
+    fn path_of(&self, mount_id: &str) -> Option<String> {
+        Some(self.router().ok()?.by_id(mount_id)?.mount.path.clone())
+    }
+
     fn record_rotation(&self, mount_id: &str, task: &ExternalTask, error: Option<&EngineError>, txn: &mut Txn) -> Result<(), EngineError> {
         let table = self.router()?;
         let Some((mounted, (kind, engine))) = of(&table, mount_id) else { return Ok(()) };

@@ -19,6 +19,7 @@ use crate::base::row_locks::RowLockGuard;
 use crate::base::{WriteError, keys, portable};
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_base62;
+use coffer_sdk::root_rotation::FailingRotation;
 use coffer_sdk::root_rotation::Progress;
 use coffer_sdk::{EngineError, ExternalTask, Mount};
 use coffer_types::Scope;
@@ -54,6 +55,9 @@ struct StoredExternalTask {
     /// Whether the lease was revoked, so that no client may receive its secret.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     is_cancelled: bool,
+    /// The error of the last attempt.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
 }
 
 /// Options of an external task.
@@ -110,6 +114,7 @@ impl LeaseManager {
             needs_primary: owner == TaskOwner::Primary,
             needs_replica,
             is_cancelled: false,
+            error: None,
         };
         Self::write_intent(txn, &id, &stored);
         id
@@ -148,14 +153,18 @@ impl LeaseManager {
         Some(stored.mount_id)
     }
 
-    /// Returns the mount id and the path of each rotation that has failed, among the first `limit` tasks of this cluster.
-    pub(crate) fn failing_rotations(&self, txn: &mut Txn, limit: usize) -> Result<Vec<(String, String)>, EngineError> {
+    /// Returns the mount id of each rotation that has failed, among the first `limit` tasks of this cluster.
+    pub(crate) fn failing_rotations(&self, txn: &mut Txn, limit: usize) -> Result<Vec<(String, FailingRotation)>, EngineError> {
         let mut rotations = Vec::new();
         for id in txn.children(&keys::external_tasks(Scope::Local), None, limit)? {
             let Some(task) = txn.get_json::<StoredExternalTask>(&keys::external_task(&id))?.filter(|task| task.failures > 0) else {
                 continue;
             };
-            rotations.extend(self.mounts.rotated_path(&task.mount_id, &task.intent)?.map(|path| (task.mount_id, path)));
+            rotations.extend(
+                self.mounts
+                    .rotated_path(&task.mount_id, &task.intent)?
+                    .map(|path| (task.mount_id, FailingRotation { path, error: task.error })),
+            );
         }
         Ok(rotations)
     }
@@ -289,6 +298,7 @@ impl LeaseManager {
                 Self::expire_now(txn, id, now)?;
             } else if !matches!(error, EngineError::Invalid(_) | EngineError::RolledBack(_)) {
                 stored.failures += 1;
+                stored.error = Some(error.to_string());
                 stored.due_ms = now.0 + self.retry_delay_ms(stored.failures);
                 Self::write_intent(txn, id, &stored);
                 self.mounts.record_rotation(&stored.mount_id, &stored.intent, Some(error), txn)?;
@@ -333,7 +343,9 @@ impl LeaseManager {
         }
         let Err(error) = self.run_without_request(id, &stored).await else { return Ok(()) };
         metrics::intent_failed();
-        tracing::warn!(mount = stored.mount_id, failures = stored.failures + 1, %error, "an external task of a mount failed and will be retried");
+        let (mount, rotates) =
+            (self.mounts.path_of(&stored.mount_id), self.mounts.rotated_path(&stored.mount_id, &stored.intent).ok().flatten());
+        tracing::warn!(mount = mount.unwrap_or(stored.mount_id), rotates, failures = stored.failures + 1, %error, "an external task of a mount failed and will be retried");
         self.revoke_or_retry(id, &error).await
     }
 }

@@ -171,15 +171,24 @@ pub fn due_paths(storage: &mut Storage<'_>, clock: &AlarmClock, limit: usize) ->
     Ok(entries.take_while(|(due, _)| clock.has_reached(Timestamp::from_secs(*due))).collect())
 }
 
+/// A rotation whose last attempt has failed.
+#[derive(Clone, Debug)]
+pub struct FailingRotation {
+    /// The path of the credential in its mount.
+    pub path: String,
+    /// The error, if it is stored.
+    pub error: Option<String>,
+}
+
 /// Returns the configurations whose last attempt has failed, among the first `limit` of the queue.
 ///
 /// # Errors
 /// If storage fails.
-pub fn failing_paths(storage: &mut Storage<'_>, limit: usize) -> Result<Vec<String>, BarrierError> {
+pub fn failing_paths(storage: &mut Storage<'_>, limit: usize) -> Result<Vec<FailingRotation>, BarrierError> {
     let mut paths = Vec::new();
     for (_, path) in storage.list(QUEUE, &Page { after: None, limit })?.iter().filter_map(|entry| split_queue_entry(entry)) {
-        if RotationJob::load(storage, &path)?.is_some_and(|job| job.failures > 0) {
-            paths.push(path);
+        if let Some(job) = RotationJob::load(storage, &path)?.filter(|job| job.failures > 0) {
+            paths.push(FailingRotation { path, error: job.error });
         }
     }
     Ok(paths)

@@ -19,7 +19,7 @@ use serde_json::Value;
 pub use account::{AccountDirectory, AccountUser, RootAccount, check_static_account, ldap_servers};
 pub use initial::CredentialFields;
 pub use inventory::{StoredCredential, stored_credentials};
-pub use job::{Progress, advance, api_path, due_paths, failing_paths, record_failure, record_outcome};
+pub use job::{FailingRotation, Progress, advance, api_path, due_paths, failing_paths, record_failure, record_outcome};
 pub use undo::CONFIG;
 pub(crate) use undo::ROWS;
 

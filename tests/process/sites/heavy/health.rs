@@ -50,7 +50,8 @@ fn faults_of_nodes_and_sites_are_findings_at_every_site() {
     let config = json!({"url": closed, "binddn": "cn=admin", "bindpass": "secret", "rotation_period": "10s"});
     sites[0].active().put_ok("auth/ldap/config", &root, &config);
     let report = wait_for_findings(sites[1].active(), &sites[1].token, &["rotation_failing eu", "issuer_expires eu"]);
-    assert_eq!(report["findings"][0]["message"], "eu fails to rotate auth/ldap/config.");
+    let message = report["findings"][0]["message"].as_str().unwrap();
+    assert!(message.starts_with("eu fails to rotate auth/ldap/config. The first fails with \""), "{message}");
 
     sites.iter_mut().flat_map(|site| &mut site.nodes).for_each(Node::kill);
     let (code, output) = sites[0].nodes[0].coffer(&["health"], &[("VAULT_TOKEN", &root), ("VAULT_MAX_RETRIES", "0")]);
