@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use super::replication::{OWN_ADDR, REVOKE, SECONDARY_TOKEN, SWITCHOVER, TO_PRIMARY};
+use super::replication::{OWN_ADDR, REVOKE, SECONDARY_TOKEN, SWITCHOVER, TO_PRIMARY, enable_primary};
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint, SystemHandler};
 use crate::node::seal::Seal;
@@ -50,7 +50,7 @@ static ENDPOINTS: &[Endpoint] = &[
     primary(
         "replication/dr/primary/enable",
         "Makes this cluster a DR primary.",
-        AsyncHandler(|api, call, _| Box::pin(api.replication.enable_primary(call))),
+        AsyncHandler(|api, call, _| Box::pin(enable_primary(&api.replication, &api.seal, call))),
         Fields::Typed(&[&[DRY_RUN, OWN_ADDR]]),
     ),
     primary(

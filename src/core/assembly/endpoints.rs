@@ -84,6 +84,7 @@ impl Services {
                 replication: self.replication.clone(),
                 dr: self.dr_replication.clone(),
                 audit: self.audit.clone(),
+                seal: self.seal.clone(),
             }),
             Arc::new(api::SitesApi(self.replication.clone())),
             Arc::new(api::DrReplicationApi {

@@ -63,20 +63,24 @@ fn only_sudo_in_the_root_namespace_creates_keys_and_only_once() {
 }
 
 #[test]
-fn clusters_without_keys_replicate_and_only_the_primarys_root_namespace_creates_keys() {
+fn a_primary_needs_keys_and_only_the_primarys_root_namespace_creates_keys() {
     let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let [mut primary, mut secondary] = folders.each_ref().map(|folder| single(folder.path(), ""));
     primary.start();
     secondary.start();
     let (token, shares) = (login(&primary), json!({ "secret_shares": 1, "secret_threshold": 1 }));
     primary.put_ok("sys/namespaces/team", &token, &json!({}));
+    for kind in ["performance", "dr"] {
+        let (code, response) = primary.put(&format!("sys/replication/{kind}/primary/enable"), &token, &json!({})).unwrap();
+        assert!(code == 400 && response.to_string().contains("no recovery keys"), "{response}");
+    }
+    assert_eq!(primary.put(&format!("team/{PATH}"), &token, &shares).unwrap().0, 404);
+    primary.put_ok(PATH, &token, &shares);
     replication_put(&primary, &token, "primary/enable", &json!({}));
     wait_for_role(&primary, "primary");
     replication_put(&secondary, &login(&secondary), "secondary/enable", &json!({ "token": activation_token(&primary, &token, "second") }));
     wait_for_streaming(&secondary);
-    assert_eq!(primary.put(&format!("team/{PATH}"), &token, &shares).unwrap().0, 404);
     assert_eq!(secondary.put(PATH, &login(&secondary), &shares).unwrap().0, 400);
-    primary.put_ok(PATH, &token, &shares);
     secondary.kill();
     secondary.start();
     login(&secondary);
