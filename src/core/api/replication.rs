@@ -7,9 +7,10 @@ use serde_json::{Map, Value, json};
 use crate::audit::AuditTable;
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint, SystemHandler};
+use crate::node::seal::Seal;
 use crate::set::{DRY_RUN, Replication};
 use coffer_sdk::Operation::{Delete, Read, Update};
-use coffer_sdk::{Access, CommitFailpoint, EngineError, Field, FieldType, Fields, Reply, WriteScope};
+use coffer_sdk::{Access, Call, CommitFailpoint, EngineError, Field, FieldType, Fields, Reply, WriteScope};
 
 /// `sys/replication/`.
 pub struct ReplicationApi {
@@ -19,6 +20,8 @@ pub struct ReplicationApi {
     pub dr: Arc<Replication>,
     /// Health for the status: clusters share audit devices, so a failing device can affect all clusters of a site.
     pub audit: Arc<AuditTable>,
+    /// Knows whether the cluster has key shares.
+    pub seal: Arc<Seal>,
 }
 
 type Endpoint = SystemEndpoint<ReplicationApi>;
@@ -126,6 +129,10 @@ const CONFIG: Fields = Fields::Typed(&[&[
     Field::new("max_staleness", FieldType::Duration, "Age of its shared data at which a secondary refuses requests; 0 for no limit.")
         .with_default("0"),
     Field::new("intended", FieldType::Flag, "Stores the resulting protection as the intended one, so that less is a finding. false forgets it."),
+    Field::new("intended_nodes", FieldType::Map, "Nodes that sites should have, as SITE=ADDRESS ADDRESS. SITE= forgets one. Other sites stay."),
+    Field::new("intended_features", FieldType::List, "Those of audit, backups and history that should be on."),
+    Field::new("outage_unheard", FieldType::Text, "refuse: without automatic failover, a primary that reaches no site after an outage waits for one.")
+        .with_default("write"),
     Field::new("portable", FieldType::Flag, "Whether new tokens, leases and certificates of shared mounts outlive their site.")
         .with_default("false"),
     Field::new("mount_portable", FieldType::Map, "Exceptions to portable for shared mounts, such as auth/ops/=false. Replaces all of them."),
@@ -161,7 +168,7 @@ const FILTER: Fields = Fields::Typed(&[&[
     ),
 ]]);
 
-const PRIMARY_ENABLE: Handler = AsyncHandler(|api, call, _| Box::pin(api.replication.enable_primary(call)));
+const PRIMARY_ENABLE: Handler = AsyncHandler(|api, call, _| Box::pin(enable_primary(&api.replication, &api.seal, call)));
 const PRIMARY_DEMOTE: Handler = AsyncHandler(|api, call, _| Box::pin(api.replication.demote(call)));
 const PRIMARY_DISABLE: Handler = AsyncHandler(|api, call, _| Box::pin(api.replication.disable_primary(call)));
 const PRIMARY_TOKEN: Handler = SyncHandler(|api, call, txn| api.replication.secondary_token(call, txn));
@@ -311,6 +318,12 @@ static ENDPOINTS: &[Endpoint] = &[
     )
     .fields(UPDATE_PRIMARY),
     change(
+        "replication/performance/primary/resume",
+        "Accepts shared writes after an outage, although no other site has confirmed that this one is still the primary.",
+        AsyncHandler(|api, call, _| Box::pin(async { api.replication.resume(call) })),
+    )
+    .fields(ONLY_DRY_RUN),
+    change(
         "replication/performance/forget-replaced",
         "Stops notifying a replaced primary that no longer exists.",
         AsyncHandler(|api, call, _| Box::pin(api.replication.forget_replaced_primary(call))),
@@ -346,6 +359,14 @@ static ENDPOINTS: &[Endpoint] = &[
         AsyncHandler(|api, _, _| Box::pin(api.replication.merkle_check())),
     ),
 ];
+
+/// Secondaries take over the key shares of their primary, so a set without any could lose all sites with one seal.
+pub(super) async fn enable_primary(replication: &Replication, seal: &Seal, call: &Call<'_>) -> Result<Reply, EngineError> {
+    if seal.lacks_shares().map_err(|error| EngineError::Internal(error.to_string()))? {
+        return Err(EngineError::invalid("this cluster has no recovery keys: create them with sys/rotate/recovery/init first"));
+    }
+    replication.enable_primary(call).await
+}
 
 impl SystemApi for ReplicationApi {
     fn endpoints(&self) -> &'static [Endpoint] {

@@ -50,6 +50,8 @@ pub struct Site {
     pub takeover: Option<Takeover>,
     /// Of a primary: the number of replaced primaries that have not acknowledged its promotion.
     pub unfenced_primaries: usize,
+    /// Of a primary after an outage: the sites without whose response it refuses shared writes.
+    pub awaited_sites: Vec<String>,
     /// Of a voter: the reason why no site would replace the primary.
     pub failover_obstacle: Option<String>,
     /// Of a voter: the voters of automatic failover, witnesses too, each with whether this site reaches it.
@@ -154,6 +156,28 @@ pub struct Settings {
     pub audit_devices: usize,
     /// The intended settings that are not in force, as fields of `sys/replication/config`.
     pub unmet_intent: Vec<String>,
+    /// What the operator wants the set to have.
+    pub description: Description,
+}
+
+/// The sites and features that a set should have. It is stored, and no server acts on it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Description {
+    /// The API URLs of the nodes, by the id of their site.
+    pub nodes: BTreeMap<String, BTreeSet<String>>,
+    /// Some of [`Self::FEATURES`].
+    pub features: BTreeSet<String>,
+}
+
+impl Description {
+    /// The features that a description can name.
+    pub const FEATURES: [&str; 3] = ["audit", "backups", "history"];
+
+    /// Reports whether nothing is described.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// Background work that needs an operator.
@@ -164,6 +188,8 @@ pub struct Work {
     pub failing_jobs: usize,
     /// The paths of credentials whose rotation has failed, and is retried.
     pub failing_rotations: Vec<String>,
+    /// The last error of the first of them.
+    pub rotation_error: Option<String>,
     /// The number of leases that can't be revoked.
     pub irrevocable_leases: usize,
     /// Whether rotations and revocations are held since a restore or a move.
@@ -180,6 +206,8 @@ pub struct Backup {
     pub name: String,
     /// Whether the schedule belongs to the set, and runs only at its primary.
     pub follows_primary: bool,
+    /// Whether the destination is a folder.
+    pub is_local: bool,
     /// The time between snapshots.
     pub interval_ms: u64,
     /// The start of the newest snapshot that this site has saved and verified.
@@ -214,6 +242,8 @@ pub struct Node {
     pub is_voter: bool,
     /// Whether it is in the operator's list of nodes, but no member of its cluster.
     pub is_only_listed: bool,
+    /// Whether it is a member that the operator's list of nodes lacks.
+    pub is_unlisted: bool,
     /// Whether it follows the log of the active node closely.
     pub is_caught_up: bool,
     /// The reason why it is unreachable.

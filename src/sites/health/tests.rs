@@ -104,6 +104,13 @@ fn each_fault_has_its_findings_and_no_others() {
             |set| set.sites.iter_mut().flat_map(|site| &mut site.settings).for_each(|of| of.unmet_intent = vec!["portable=true".into()]),
             &[Kind::ProtectionLowered],
         ),
+        (|set| settings(set).description.nodes = [("sa".into(), ["a".into()].into())].into(), &[Kind::ProtectionLowered]),
+        (
+            |set| settings(set).description.nodes = [("us".into(), ["a", "b", "c", "d"].map(Into::into).into())].into(),
+            &[Kind::ProtectionLowered],
+        ),
+        (|set| settings(set).description.nodes = [("us".into(), ["a", "b", "c"].map(Into::into).into())].into(), &[]),
+        (|set| set.sites[0].awaited_sites = vec!["us".into()], &[Kind::NoPrimary]),
         (|set| process(set).reload_error = Some("a.hcl:1: is no HCL".into()), &[Kind::ReloadFailed]),
         (|set| process(set).renewal_error = Some("no authority".into()), &[Kind::CertificateExpires]),
         (|set| process(set).machine.certificates = soon("listener"), &[Kind::CertificateExpires]),

@@ -160,6 +160,7 @@ const SCRIPT: &str = "
     1 site replace-authority
     1 site renew
     1 site root-token eu
+    1 site resume eu
     1 site config proxy
     0 backup save saved.snap
     0 backup list

@@ -1,5 +1,6 @@
 //! `coffer setup` and `coffer site`, as an operator runs them. In the scripts, `$m0`, `$m1`, … are the addresses of machines.
 
+mod advice;
 mod create;
 mod second_day;
 

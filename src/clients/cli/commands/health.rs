@@ -87,6 +87,10 @@ fn add_unreported_nodes(report: Report, client: &Client, listed: &[ListedNode]) 
             // An unsealed node is a member that the list names by another address.
             let outsiders = probed.filter(|node| matches!(node.state, NodeState::Sealed | NodeState::Unreachable));
             site.nodes.extend(outsiders.map(|node| Node { is_only_listed: true, is_voter: false, ..node }));
+            let of_site = Vec::from_iter(listed.iter().filter(|node| node.site == site.id).map(|node| &node.url));
+            if !of_site.is_empty() && of_site.iter().all(|url| site.nodes.iter().any(|node| node.api_address == **url)) {
+                site.nodes.iter_mut().for_each(|node| node.is_unlisted = !of_site.contains(&&node.api_address));
+            }
         }
     }
     if set == report.set { report } else { Report::of(set) }

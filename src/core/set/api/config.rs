@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 
+use super::description;
 use crate::base::{DurabilityGate, NodeCheck, keys};
 use crate::mounts::Router;
 use crate::set::record::{ReplicationConfig, is_replicated};
@@ -110,6 +111,12 @@ impl Replication {
             }
             config.max_staleness_secs = limit.0;
         }
+        match call.data().text("outage_unheard")?.as_deref() {
+            None => {}
+            Some(word @ ("write" | "refuse")) => config.waits_after_outage = word == "refuse",
+            Some(_) => return Err(cannot("outage_unheard must be write or refuse")),
+        }
+        description::update(call, &mut config.description)?;
         self.update_portable(call, &mut config.portable)?;
         Ok(config)
     }
@@ -138,6 +145,8 @@ impl Replication {
         let mounts = self.mount_levels(config)?;
         let mut data =
             object(json!({ "durability": config.durability, "mount_durability": mounts, "max_staleness": config.max_staleness_secs }));
+        data.extend(config.waits_after_outage.then(|| ("outage_unheard".to_owned(), json!("refuse"))));
+        data.extend(description::describe(&config.description));
         data.extend(config.failover.describe());
         data.extend(self.describe_portable(&config.portable)?);
         Ok(Reply::data(data))

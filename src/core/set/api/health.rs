@@ -86,6 +86,9 @@ impl Replication {
         if !self.site.is_dr() && self.site.role().is_active_primary() {
             site.compromised_sites = self.compromised_sites();
         }
+        if !self.site.is_dr() {
+            site.awaited_sites = self.controller.overdue_clusters();
+        }
         site.diverged_writes += self.reconciler.count_diverged_writes();
         let promotion = self.site.role_record().ok().and_then(|record| record.promotion).filter(|_| self.site.role().is_active_primary());
         let takeover = promotion.map(|promotion| Takeover {
@@ -105,6 +108,7 @@ impl Replication {
             auto_failover: self.gate.has_auto_failover(),
             portable_tokens: policy.config.portable.is_in_use(),
             unmet_intent: policy.config.unmet_intent(),
+            description: policy.config.description.clone(),
             ..Settings::default()
         }
     }

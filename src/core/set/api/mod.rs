@@ -5,6 +5,7 @@ mod auto_failover;
 mod check;
 mod compromised;
 mod config;
+mod description;
 mod drill;
 mod filters;
 mod forget;

@@ -33,6 +33,19 @@ impl Replication {
         Ok(reply)
     }
 
+    pub(crate) fn resume(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
+        let names = self.controller.overdue_clusters().join(", ");
+        if names.is_empty() {
+            return Err(crate::set::site::cannot("this cluster is no primary whose wait after an outage is overdue"));
+        }
+        let reply = Reply::empty().warn(format!("If one of {names} was promoted, the writes of this site will be set aside."));
+        if dry_run::is_requested(call)? {
+            return Ok(dry_run::instead_of(reply));
+        }
+        self.controller.resume();
+        Ok(reply)
+    }
+
     pub(crate) async fn demote(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
         self.controller.check_event(&RoleEvent::BeginDemotion)?;
         let own_writes = self.reconciler.writes_only_here();

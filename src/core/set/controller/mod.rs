@@ -30,6 +30,7 @@ mod watch;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -76,4 +77,6 @@ pub struct PeerResponses {
     replaced_primaries: NotifiedPrimaries,
     /// The clusters whose response is missing after an outage.
     pending: Mutex<Option<PendingClusters>>,
+    /// Whether an operator has ended the wait for them.
+    is_resumed: AtomicBool,
 }

@@ -9,6 +9,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -20,7 +21,7 @@ use super::Controller;
 use crate::base::{ActiveNodeService, StartError, keys};
 use crate::node::lifecycle::Lifecycle;
 use crate::set::record::SecondaryRecord;
-use coffer_state_machine::{PrimaryState, ReplicationRole};
+use coffer_state_machine::{PrimaryState, ReplicationRole, WalLog};
 use coffer_types::limits::SECONDARIES_MAX;
 
 /// A cluster that had an active node within this time had no outage: no operator promotes another cluster that fast.
@@ -49,6 +50,8 @@ impl Default for OutageReturnConfig {
 pub struct PendingClusters {
     names: Vec<String>,
     is_waiting: bool,
+    /// Whether the time limit has passed.
+    is_over: bool,
 }
 
 /// Runs the check on the active node, before any service that writes shared rows.
@@ -104,7 +107,8 @@ impl Controller {
         }
         tracing::warn!(?names, "returned from an outage, shared writes wait until these clusters report whether one was promoted");
         self.ctx.pause_writes_for(self.log, options.wait);
-        *self.returning() = Some(PendingClusters { names, is_waiting: true });
+        self.responses.is_resumed.store(false, Ordering::Relaxed);
+        *self.returning() = Some(PendingClusters { names, is_waiting: true, is_over: false });
         Some(tokio::spawn(self.clone().await_responses(options)))
     }
 
@@ -147,7 +151,10 @@ impl Controller {
         loop {
             let names = self.pending_clusters();
             let is_over = began.elapsed() >= options.wait;
-            let may_time_out = options.writes_after_timeout || names.len() < expected;
+            let set_waits =
+                self.log == WalLog::Performance && self.gate.policy().config.waits_after_outage && !self.gate.has_auto_failover();
+            let is_resumed = self.responses.is_resumed.load(Ordering::Relaxed);
+            let may_time_out = (options.writes_after_timeout && !set_waits) || is_resumed || names.len() < expected;
             let has_timed_out = is_over && may_time_out;
             let may_resume = names.is_empty() || has_timed_out;
             if is_waiting && may_resume {
@@ -160,7 +167,7 @@ impl Controller {
                 self.ctx.pause_writes(self.log, false);
             }
             let is_done = names.is_empty();
-            *self.returning() = (!is_done).then_some(PendingClusters { names, is_waiting });
+            *self.returning() = (!is_done).then_some(PendingClusters { names, is_waiting, is_over });
             if is_done {
                 return;
             }
@@ -168,12 +175,23 @@ impl Controller {
         }
     }
 
+    /// Returns the clusters for which shared writes still wait after the time limit.
+    pub fn overdue_clusters(&self) -> Vec<String> {
+        self.returning().clone().filter(|pending| pending.is_waiting && pending.is_over).map(|pending| pending.names).unwrap_or_default()
+    }
+
+    /// Ends the present wait.
+    pub fn resume(&self) {
+        self.responses.is_resumed.store(true, Ordering::Relaxed);
+        self.ctx.pause_writes(self.log, false);
+    }
+
     /// State and reason for the status.
     pub fn outage_status(&self) -> Option<(&'static str, String)> {
-        let PendingClusters { names, is_waiting } = self.returning().clone()?;
+        let PendingClusters { names, is_waiting, .. } = self.returning().clone()?;
         let names = names.join(", ");
         Some(if is_waiting {
-            let advice = "Remove one that is lost with primary/revoke-secondary";
+            let advice = "If none was promoted, write to primary/resume. Remove one that is lost with primary/revoke-secondary";
             (
                 "idle",
                 format!(

@@ -9,6 +9,7 @@ use super::failover_settings::FailoverSettings;
 use super::portable_settings::PortableSettings;
 use crate::base::keys;
 use coffer_barrier::{BarrierError, Txn};
+use coffer_health::Description;
 use coffer_rules::Durability;
 use coffer_state_machine::WalLog;
 use coffer_storage::ReadView;
@@ -32,6 +33,12 @@ pub struct ReplicationConfig {
     /// The protection that the operator wants. No server acts on it: less is a finding.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub intent: Option<Protection>,
+    /// The sites and features that the operator wants. No server acts on it either.
+    #[serde(skip_serializing_if = "Description::is_empty")]
+    pub description: Description,
+    /// Whether a primary that reaches no site after an outage refuses shared writes. Automatic failover has its own rule.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub waits_after_outage: bool,
 }
 
 /// The settings with which a set survives the loss of a site.

@@ -144,6 +144,7 @@ impl AutoSnapshots {
         for Schedule { name, owner, interval, config } in self.schedules(txn)? {
             let status = Status::read(txn, &name)?;
             let folder = self.folder_states.lock().get(&name).cloned().unwrap_or_default();
+            let is_local = matches!(config, Ok(AutoConfig { storage: StorageTarget::Local { .. }, .. }));
             let obstacle = config.err().or(folder.obstacle);
             // A running snapshot removes older ones before it stores its status.
             let is_newest =
@@ -154,6 +155,7 @@ impl AutoSnapshots {
             backups.push(Backup {
                 name,
                 follows_primary: owner == Owner::Set,
+                is_local,
                 interval_ms: interval.0.saturating_mul(1000),
                 verified_ms,
                 error: obstacle.clone().or(error),

@@ -19,6 +19,10 @@ pub(super) fn check(set: &Set, findings: &mut Findings) {
     if let Some(nodes) = nodes_where(set, |machine| machine.can_swap) {
         open(&format!("Keys can be swapped to a disk: {nodes}."), "Turn swap off, encrypt it, or set `MemorySwapMax=0`.");
     }
+    for (site, node) in set.nodes().filter(|(_, node)| node.is_unlisted) {
+        let advice = format!("If the node is yours, add the line `{} # {}`: key shares go to listed nodes.", node.api_address, site.id);
+        open(&format!("Your list of nodes lacks {} at {}.", node.name, site.id), &advice);
+    }
     let Some(settings) = set.settings() else { return };
     let missing = missing_protections(settings);
     if set.sites.len() >= 3 && !missing.is_empty() {
@@ -39,6 +43,10 @@ pub(super) fn check(set: &Set, findings: &mut Findings) {
         open("No automated snapshots are saved.", advice);
     } else if set.sites.len() > 1 && !backups.any(|backup| backup.follows_primary) {
         open("Automated snapshots stop when their site is lost.", advice);
+    } else if settings.description.features.contains("backups")
+        && set.sites.iter().flat_map(|site| &site.backups).all(|backup| backup.is_local)
+    {
+        open("All snapshots are saved in a folder of their node.", "Copy them to another place, or add a schedule with a bucket.");
     }
 }
 

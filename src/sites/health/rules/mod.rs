@@ -2,6 +2,7 @@
 
 mod backups;
 mod checklist;
+mod intent;
 mod nodes;
 mod sites;
 
@@ -20,6 +21,7 @@ pub(crate) fn findings(set: &Set) -> Vec<Finding> {
     let mut findings = Findings::default();
     sites::check(set, &mut findings);
     nodes::check(set, &mut findings);
+    intent::check(set, &mut findings);
     backups::check(set, &mut findings);
     checklist::check(set, &mut findings);
     findings.0.sort_by_key(|(kind, finding)| (Reverse(finding.severity), *kind));

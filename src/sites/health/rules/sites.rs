@@ -35,16 +35,6 @@ pub(super) fn check(set: &Set, findings: &mut Findings) {
         check_link(set, site, findings);
         check_work(site, set.now_ms, findings);
     }
-    if let Some(unmet) = set.settings().map(|settings| settings.unmet_intent.join(" ")).filter(|unmet| !unmet.is_empty()) {
-        let advice = format!("Restore it: `coffer write sys/replication/config {unmet}`. To accept less, write `intended=true` there.");
-        findings.add(
-            Kind::ProtectionLowered,
-            Warning,
-            Subject::Set,
-            format!("The set has less protection than intended: {unmet}."),
-            advice,
-        );
-    }
     if let Some(obstacle) = set.sites.iter().find_map(|site| site.failover_obstacle.as_ref()) {
         let message = format!("The loss of the primary would not be repaired automatically: {obstacle}.");
         findings.add(Kind::FailoverNotReady, Warning, Subject::Set, message, advice_for_failover(set));
@@ -55,7 +45,7 @@ fn advice_for_failover(set: &Set) -> String {
     let voters = set.sites.iter().map(|site| site.failover_voters.len()).max().unwrap_or(0);
     if (1..FAILOVER_VOTERS_MIN).contains(&voters) {
         return format!(
-            "The set has {voters} voters, and needs {FAILOVER_VOTERS_MIN}: add a site with `coffer site invite`, or a witness."
+            "The set has {voters} voters, and needs {FAILOVER_VOTERS_MIN}: add a site with `coffer site create`, or a witness."
         );
     }
     // A site that has just lost a node streams again before it votes again.
@@ -128,6 +118,12 @@ fn check_primary(set: &Set, primary: &Site, findings: &mut Findings) {
     for other in set.sites.iter().filter(|other| other.state == SiteState::Primary && other.id != primary.id && can_write(other)) {
         let message = format!("{} still accepts writes, although {} has replaced it.", other.id, primary.id);
         findings.add(Kind::TwoPrimaries, Critical, Subject::Site(other), message, "Stop its clients, and demote it.");
+    }
+    if !primary.awaited_sites.is_empty() {
+        let (id, awaited) = (&primary.id, primary.awaited_sites.join(", "));
+        let message = format!("{id} has returned from an outage, and refuses shared writes: {awaited} may have replaced it.");
+        let advice = format!("Start one of these sites. If you know that none was promoted: `coffer site resume {id}`.");
+        findings.add(Kind::NoPrimary, Critical, subject, message, advice);
     }
     if primary.lacks_in_sync_secondary {
         let is_strict = set.settings().is_some_and(crate::Settings::is_strict);
@@ -253,14 +249,9 @@ fn check_work(site: &Site, now_ms: u64, findings: &mut Findings) {
         findings.add(Kind::JobFailing, Warning, subject, message, format!("{} shows their errors.", command_at(site, "jobs", "")));
     }
     if !site.work.failing_rotations.is_empty() {
-        let message = format!("{id} fails to rotate {}.", site.work.failing_rotations.join(", "));
-        findings.add(
-            Kind::RotationFailing,
-            Warning,
-            subject,
-            message,
-            "Repair the external system: the log of the active node has its error.",
-        );
+        let error = site.work.rotation_error.as_ref().map(|error| format!(" The first fails with {error:?}.")).unwrap_or_default();
+        let message = format!("{id} fails to rotate {}.{error}", site.work.failing_rotations.join(", "));
+        findings.add(Kind::RotationFailing, Warning, subject, message, "Repair the external system. The rotation is retried.");
     }
     if site.work.irrevocable_leases > 0 {
         let message = format!("Leases at {id} can't be revoked, so their credentials may still work: {}.", site.work.irrevocable_leases);

@@ -48,6 +48,8 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
         if let Some(removal) = &removal {
             removal.execute(run)?;
             removal.delete_settings()?;
+            // This must not delay the steps that shut the site out.
+            problems.extend(super::description::update(primary, id, &[]).err().map(|failure| failure.text));
         }
         let force = is_member || run.is("force");
         let void = || root.as_ref().map_or(Ok(None), |root| void_authorities(root, &folder, id, primary));

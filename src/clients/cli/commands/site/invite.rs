@@ -110,10 +110,14 @@ impl Draft {
         Ok(Self { site, client, nodes, adds_nodes, folder, root, ca_pem })
     }
 
+    pub(super) fn urls(&self) -> Vec<String> {
+        self.nodes.iter().map(NodeAddress::api_url).collect()
+    }
+
     /// Stores the invitation at `issuer`, adds its nodes to the list, and prints it.
     pub(super) fn submit(&self, run: &Invocation, issuer: &LiveSite) -> Outcome {
         let site = &self.site;
-        let urls = Vec::from_iter(self.nodes.iter().map(NodeAddress::api_url));
+        let urls = self.urls();
         let mut request = json!({ "addresses": urls, "add_nodes": self.adds_nodes, "dry_run": run.is("dry-run") });
         if let Some(ttl) = run.parsed.time("ttl") {
             request["ttl"] = ttl.0.into();
@@ -164,7 +168,7 @@ impl Draft {
     }
 
     pub(super) fn show_dry_run(&self, run: &Invocation) -> Ending {
-        let urls = Vec::from_iter(self.nodes.iter().map(NodeAddress::api_url));
+        let urls = self.urls();
         if run.is_structured() {
             run.print_structured(&json!({ "dry_run": true, "site": self.site, "addresses": urls }));
         } else {

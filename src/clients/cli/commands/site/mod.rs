@@ -3,6 +3,7 @@
 mod client_config;
 mod compromised;
 mod create;
+mod description;
 mod invite;
 mod live_sites;
 mod protect;
@@ -134,6 +135,7 @@ pub const COMMANDS: &[Command] = &[
         run: renew::run,
     },
     create::repair::ROOT_TOKEN,
+    create::repair::RESUME,
     create::configure::COMMAND,
     client_config::COMMAND,
 ];

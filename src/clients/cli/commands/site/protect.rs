@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
+use super::description::{self, CONFIG};
 use super::live_sites::{LiveSite, LiveSites};
 use super::{items, texts};
 use crate::call::ApiCall;
@@ -12,10 +13,10 @@ use crate::failure::{Ending, Failure, Outcome};
 use crate::input;
 use crate::invocation::Invocation;
 use crate::output::{table, value::go_text};
+use crate::set_folder::SetFolder;
 use coffer_types::Ttl;
 
 const FAILED: &str = "Error protecting the set";
-const CONFIG: &str = "sys/replication/config";
 const HISTORY: &str = "sys/config/history";
 const RETENTION_DEFAULT: Ttl = Ttl(72 * 3600);
 /// Time limit for sites that are catching up, and for the failover group to become ready.
@@ -43,6 +44,9 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
     let durability = durability_for(items(&topology["members"]), has_witness)
         .map_err(|reason| Failure::remote(format!("{reason}\nNothing was changed.")))?;
     let mut request = json!({ "durability": durability, "auto_failover": true, "portable": true, "intended": true, "dry_run": true });
+    let mut listed = SetFolder::locate().map_or(Ok(Vec::new()), |folder| folder.nodes())?;
+    listed.retain(|node| items(&topology["members"]).iter().any(|member| member["id"] == node.site));
+    request["intended_nodes"] = description::of_list(&listed);
     if let Some(priority) = run.text("priority") {
         request["failover_priority"] = priority.into();
     }

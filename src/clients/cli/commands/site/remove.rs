@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
+use super::description::{self, CONFIG};
 use super::invite::{Draft, invitation_path, invitations_at};
 use super::live_sites::{LiveSite, LiveSites};
 use super::texts;
@@ -16,7 +17,6 @@ use crate::set_folder::SetFolder;
 use coffer_authority::NodeAddress;
 
 const FAILED: &str = "Error removing the site";
-const CONFIG: &str = "sys/replication/config";
 /// Parts of the server's texts.
 const TOO_FEW_VOTERS: &str = "Automatic failover needs";
 const NOT_REPLACED: &str = "no replaced primary has the address";
@@ -50,6 +50,7 @@ pub(super) fn remove(run: &mut Invocation) -> Outcome {
     if !is_dry_run {
         removal.execute(run)?;
         removal.delete_settings()?;
+        description::update(removal.primary, id, &[])?;
         folder.update_nodes(|node| node.site == id, &[])?;
     }
     if run.is_structured() {
@@ -86,6 +87,7 @@ pub(super) fn replace(run: &mut Invocation) -> Outcome {
     }
     removal.execute(run)?;
     run.warn(&format!("The former site {id:?} is removed. Erase its machines if they return."));
+    description::update(removal.primary, id, &draft.urls())?;
     draft.submit(run, removal.primary)
 }
 

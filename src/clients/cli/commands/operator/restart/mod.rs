@@ -56,7 +56,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Findings that are no longer tolerated once they have ended. Others may only be absent because their node has restarted.
 const OF_LINKS: [Kind; 4] = [Kind::NoSecondaryInSync, Kind::SecondaryDisconnected, Kind::ReplicationLag, Kind::FailoverNotReady];
 
-/// Lasting conditions that an earlier release may not report. They don't stop an upgrade that reveals them.
+/// Findings about lasting settings, which no restart causes. They don't stop an upgrade that reveals them.
 const OF_SETTINGS: [Kind; 6] =
     [Kind::UnknownSetting, Kind::NoRecoveryKeys, Kind::AuditIncomplete, Kind::ProtectionLowered, Kind::BackupFailing, Kind::BackupNotReady];
 

@@ -3,15 +3,16 @@
 use serde_json::json;
 
 use super::programs::{Set, parse};
+use crate::commands::site::description::CONFIG;
 use crate::commands::site::items;
 use crate::failure::Failure;
 use crate::invocation::Invocation;
+use coffer_health::Description;
 use coffer_types::Secret;
 
 const AUDIT_FILE: &str = "/var/log/coffer/audit.log";
 const BACKUP_FOLDER: &str = "/var/lib/coffer-backups";
 const HISTORY: &str = "sys/config/history";
-const CONFIG: &str = "sys/replication/config";
 const MIB: u64 = 1024 * 1024;
 
 /// Turns on what is missing. Together, the files take at most half of `disk_free_bytes`.
@@ -31,7 +32,8 @@ pub(super) fn apply(run: &Invocation, set: &Set, disk_free_bytes: u64) -> Result
         "retain": 4,
         "local_max_space": disk_free_bytes / 4,
     });
-    set.write("sys/storage/raft/snapshot-auto/set-config/local", &backups)
+    set.write("sys/storage/raft/snapshot-auto/set-config/local", &backups)?;
+    set.write(CONFIG, &json!({ "intended_features": Description::FEATURES, "outage_unheard": "refuse" }))
 }
 
 /// Raises the protection of a set that has got another site. Returns a sentence about the result.

@@ -19,6 +19,7 @@ use serde_json::json;
 use crate::args::Flag;
 use crate::commands::setup::steps::{Grant, Keys, MachineState};
 use crate::commands::setup::{Stage, admin_name, key_counts};
+use crate::commands::site::description::{self, CONFIG};
 use crate::commands::version_text;
 use crate::failure::{Ending, Failure, Outcome};
 use crate::files::{self, read_if_present};
@@ -206,11 +207,16 @@ impl<'a> Creation<'a> {
     /// Applies the defaults, and logs the operator in. The token of `root` is revoked if an administrator can replace it.
     fn finish_first_site(&self, root: &Set, states: &[MachineState]) -> Result<(), Failure> {
         defaults::apply(self.run, root, states.iter().map(|state| state.disk_free_bytes).min().unwrap_or(0))?;
+        self.describe(root)?;
         match self.log_in_as_admin()? {
             Some(_) => root.run(&["token", "revoke", "-self"], None),
             None => Set { token: None }.run(&["login", "-"], root.token.as_ref().map(|token| token.expose().as_str())),
         }
         .map(drop)
+    }
+
+    fn describe(&self, set: &Set) -> Result<(), Failure> {
+        set.write(CONFIG, &description::of_site(self.site, &self.folder.urls_of(self.site)?))
     }
 
     fn log_in_as_admin(&self) -> Result<Option<Set>, Failure> {
@@ -253,6 +259,7 @@ impl<'a> Creation<'a> {
     fn add_site(&self, states: &[MachineState]) -> Result<String, Failure> {
         let set = Set { token: None };
         self.join(&set, &self.nodes, states, states[0].stage == Some(Stage::Done))?;
+        self.describe(&set)?;
         defaults::protect(self.run, &set, self.keys.read(PASSWORD)?).map(str::to_owned)
     }
 

@@ -6,6 +6,7 @@ use super::programs::{Set, parse};
 use super::{Creation, DRY_RUN, EXEC, FORMAT, KEYS};
 use crate::command::{Command, OutputKind};
 use crate::commands::setup::steps::{Grant, Move};
+use crate::commands::site::description::{self, CONFIG};
 use crate::commands::site::invite::check_hosts;
 use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
@@ -58,14 +59,14 @@ const SET: Set = Set { token: None };
 fn add(run: &mut Invocation) -> Outcome {
     run.expect_args(2, usize::MAX)?;
     add_nodes(run, run.arg(0), &run.parsed.args[1..])?;
-    show(run, run.arg(0), "The nodes have joined.")
+    finish(run, run.arg(0), "The nodes have joined.")
 }
 
 fn remove(run: &mut Invocation) -> Outcome {
     run.expect_args(1, 1)?;
     let (address, listed) = find(run.arg(0))?;
     remove_node(run, &address, &listed)?;
-    show(run, &listed.site, &format!("{address} is removed. Its machine still has its data: stop the server, and erase that."))
+    finish(run, &listed.site, &format!("{address} is removed. Its machine still has its data: stop the server, and erase that."))
 }
 
 fn replace(run: &mut Invocation) -> Outcome {
@@ -78,7 +79,7 @@ fn replace(run: &mut Invocation) -> Outcome {
     if !run.is("dry-run") {
         remove_node(run, &old, &listed).map_err(|failure| failure.with_advice("The new node has joined. Run this command again."))?;
     }
-    show(run, &listed.site, &format!("{} has replaced {old}, whose machine still has its data: erase that.", run.arg(1)))
+    finish(run, &listed.site, &format!("{} has replaced {old}, whose machine still has its data: erase that.", run.arg(1)))
 }
 
 fn move_node(run: &mut Invocation) -> Outcome {
@@ -112,10 +113,24 @@ fn move_node(run: &mut Invocation) -> Outcome {
             .store_authority(&SET, new)
             .map_err(|failure| failure.with_advice("The node can't renew its certificate yet: run this again."))?;
     }
-    show(run, &site, &format!("{old} has moved to {new}. Give clients the new address."))
+    finish(run, &site, &format!("{old} has moved to {new}. Give clients the new address."))
 }
 
-fn show(run: &Invocation, site: &str, result: &str) -> Outcome {
+/// Copies the listed nodes of `site` into the description, if the set has one. The token is valid at that site, which forwards the write.
+fn describe(site: &str) -> Result<(), Failure> {
+    let (at, urls) = (format!("-site={site}"), SetFolder::locate()?.urls_of(site)?);
+    let config: Value = parse(&SET.run(&["read", "-format=json", &at, CONFIG], None)?)?;
+    if description::has_site(&config["data"], site) {
+        SET.run(&["write", &at, CONFIG, "-"], Some(&description::of_site(site, &urls).to_string()))?;
+    }
+    Ok(())
+}
+
+fn finish(run: &Invocation, site: &str, result: &str) -> Outcome {
+    if let Some(failure) = (!run.is("dry-run")).then(|| describe(site).err()).flatten() {
+        let left = "The description of the set still has the former nodes: `coffer health` has the command that updates it.";
+        return Ok(Ending::Partial(format!("{result}\n{}\n{left}", failure.text)));
+    }
     let result = if run.is("dry-run") { "Nothing was changed: this was a dry run.".to_owned() } else { format!("Success! {result}") };
     if run.is_structured() {
         run.print_structured(&json!({ "site": site, "dry_run": run.is("dry-run"), "result": result }));

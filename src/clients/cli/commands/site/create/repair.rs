@@ -1,9 +1,10 @@
-//! `site root-token` and `site renew -all`: repairs through the machines, for an operator who can't use the API.
+//! `site root-token`, `site resume` and `site renew -all`: repairs through the machines, for an operator who can't use the API.
 
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
+use super::programs::Set;
 use super::{Creation, EXEC, FORMAT, KEYS};
 use crate::command::{Command, OutputKind};
 use crate::commands::setup::server::{pinned_client, probe};
@@ -28,6 +29,27 @@ pub const ROOT_TOKEN: Command = Command {
     prints: OutputKind::Log,
     run: root_token,
 };
+
+pub const RESUME: Command = Command {
+    name: "site resume",
+    summary: "Let a primary that reaches no site after an outage accept writes, through ssh, with the keys and without a token",
+    arguments: "SITE",
+    examples: &["site resume eu"],
+    flags: &[KEYS, EXEC],
+    prints: OutputKind::Log,
+    run: resume,
+};
+
+fn resume(run: &mut Invocation) -> Outcome {
+    run.expect_args(1, 1)?;
+    let creation = Creation::new(run, run.arg(0), &set_folder::nodes(Some(run.arg(0)))?)?;
+    let (root, at) = (Set { token: Some(creation.root_token(&creation.nodes)?) }, format!("-site={}", creation.site));
+    let resumed = root.run(&["write", "-f", &at, "sys/replication/performance/primary/resume"], None);
+    let revoked = root.run(&["token", "revoke", &at, "-self"], None);
+    resumed.and(revoked)?;
+    run.print(&format!("Success! {:?} accepts shared writes.", creation.site));
+    Ok(Ending::Complete)
+}
 
 fn root_token(run: &mut Invocation) -> Outcome {
     run.expect_args(1, 1)?;
