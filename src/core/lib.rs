@@ -234,9 +234,9 @@ impl Core {
     pub fn set_lockout_configs(&self, by_kind: LockoutConfigs) {
         self.lockouts.configure(by_kind);
     }
-    /// Reopens the files of audit devices after a log rotation.
-    pub async fn reopen_audit(&self) {
-        self.audit.reopen().await;
+    /// Reopens the files of audit devices after a log rotation. Returns the errors.
+    pub async fn reopen_audit(&self) -> Vec<String> {
+        self.audit.reopen().await
     }
     /// Returns the service that has nodes try an audit device.
     pub fn audit_trials(&self) -> &AuditTrials {

@@ -253,8 +253,8 @@ impl Node {
                 errors.push(error.to_string());
             }
         }
+        errors.extend(self.core.reopen_audit().await);
         self.core.health_reporter().set_reload_error((!errors.is_empty()).then(|| errors.join("; ")));
-        self.core.reopen_audit().await;
     }
 
     /// Transfers leadership, waits for running requests, and stops.

@@ -92,14 +92,17 @@ const fn generate_root(access: Access) -> [Endpoint; 7] {
             .access(access),
         endpoint("generate-root/attempt", &[Read], STATUS, AsyncHandler(|api, _, txn| once(txn, api.root_status())))
             .access(access)
+            .last_resort()
             .id("root-token-generation-read-progress"),
         endpoint("generate-root/attempt", &[Update], BEGIN, AsyncHandler(|api, call, txn| once(txn, api.root_begin(call))))
             .fields(BEGIN_ROOT)
             .access(access)
+            .last_resort()
             .id("root-token-generation-initialize"),
         endpoint("generate-root/attempt", &[Delete], CANCEL_HELP, AsyncHandler(|api, _, txn| once(txn, api.root_cancel())))
             .fields(CANCEL)
             .access(access)
+            .last_resort()
             .id("root-token-generation-cancel"),
         endpoint(
             "generate-root/update",
@@ -109,6 +112,7 @@ const fn generate_root(access: Access) -> [Endpoint; 7] {
         )
         .fields(SHARE)
         .access(access)
+        .last_resort()
         .id("root-token-generation-update"),
     ]
 }

@@ -186,11 +186,10 @@ impl AuditTable {
         self.devices.store(None);
     }
 
-    /// Reopens all files, after log rotation has moved them.
-    pub async fn reopen(&self) {
-        if let Some(devices) = self.devices.load_full() {
-            devices.broker.reopen().await;
-        }
+    /// Reopens all files, after log rotation has moved them. Returns the errors.
+    pub async fn reopen(&self) -> Vec<String> {
+        let Some(devices) = self.devices.load_full() else { return Vec::new() };
+        devices.broker.reopen().await
     }
 
     /// Returns the failed devices. A standby reports only whether the active node rejects requests.

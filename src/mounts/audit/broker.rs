@@ -83,14 +83,16 @@ impl Broker {
         self.0.load_full()
     }
 
-    /// Reopens all files, which may have been moved away.
-    pub async fn reopen(&self) {
-        let devices = self.0.load_full();
+    /// Reopens all files, which may have been moved away. Returns the errors of devices that keep writing to their former file.
+    pub async fn reopen(&self) -> Vec<String> {
+        let (devices, mut errors) = (self.0.load_full(), Vec::new());
         for (path, device) in devices.iter() {
             if let Err(problem) = device.reopen().await {
                 tracing::error!(%path, %problem, "failed to reopen an audit file");
+                errors.push(format!("audit device {path}: {problem}"));
             }
         }
+        errors
     }
 }
 

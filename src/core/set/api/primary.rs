@@ -38,7 +38,8 @@ impl Replication {
         if names.is_empty() {
             return Err(crate::set::site::cannot("this cluster is no primary whose wait after an outage is overdue"));
         }
-        let reply = Reply::empty().warn(format!("If one of {names} was promoted, the writes of this site will be set aside."));
+        let reply = Reply::empty()
+            .warn(format!("These sites have not responded: {names}. If one was promoted, the writes of this site will be set aside."));
         if dry_run::is_requested(call)? {
             return Ok(dry_run::instead_of(reply));
         }

@@ -109,10 +109,15 @@ fn the_advice_for_settings_works() {
         ends(&operator);
     }
 
-    operator.run("rm second.log; mkdir second.log; sh $MACHINES/unit $d0 reload; coffer secrets list || true");
-    let list = commands(&advice(&operator, "audit_device_failing", "requests are rejected")).remove(0);
-    operator.prints(&list, "second.log");
+    operator.run("rm second.log; mkdir second.log; sh $MACHINES/unit $d0 reload");
+    assert!(advice(&operator, "reload_failed", "audit device file/").ends_with("send the node SIGHUP."));
     operator.run("rmdir second.log; sh $MACHINES/unit $d0 reload");
+    ends(&operator);
+
+    operator.run(&format!("rm second.log; mkdir second.log; ssh $m0 sudo systemctl restart coffer; coffer operator unseal <{KEY}"));
+    let list = commands(&advice(&operator, "audit_device_failing", "requests are rejected")).remove(0);
+    operator.prints(&list, "Is a directory");
+    operator.run("rmdir second.log");
     operator.eventually("coffer secrets list && coffer health", "Healthy.");
 
     operator.run("coffer audit enable -path=reads file file_path=$HOME/reads.log filter='operation == read'; coffer audit disable file");
@@ -144,7 +149,8 @@ fn a_primary_that_returns_alone_waits_until_it_is_resumed() {
     operator.run(&format!("coffer operator unseal -all -site=eu <{KEY}"));
     let resume = commands(&advice(&operator, "no_primary", "us may have replaced it")).remove(0);
     operator.fails("coffer kv put kv/a v=1", "Code: 503");
-    operator.prints(&format!("VAULT_TOKEN=expired {resume}; coffer kv put kv/a v=1"), "accepts shared writes … Success!");
+    operator.prints(&format!("VAULT_TOKEN=expired {resume}"), "accepts shared writes");
+    operator.prints("coffer kv put kv/a v=resumed; coffer kv get kv/a", "resumed");
     operator.prints("coffer list -format=json auth/token/accessors | grep -c '\"'", "1");
     operator.run(&format!("ssh $m1 sudo systemctl restart coffer; coffer operator unseal -all <{KEY}"));
     ends(&operator);

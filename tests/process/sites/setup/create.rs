@@ -42,8 +42,8 @@ fn three_commands_make_a_protected_audited_set_with_backups() {
     operator.eventually("coffer health", "any one site");
     assert_eq!(keys(), before);
     operator.prints("coffer jobs", "These sites have no jobs: ap, eu, us.");
-    operator.run("coffer secrets enable -site=us -local -path=own kv && coffer secrets move -site=us own moved");
-    operator.prints("coffer jobs", "Site ID … us … own/");
+    operator.run("coffer token create -site=us -policy=default && coffer lease revoke -site=us -sync -prefix auth/token/create");
+    operator.prints("coffer jobs", "Site ID … revoke-prefix");
 
     operator.run("coffer write sys/replication/config auto_failover=false durability=async");
     operator.eventually("coffer health || [ $? = 3 ]", "less protection than intended");
@@ -150,12 +150,13 @@ fn the_keys_alone_give_a_root_token_while_the_primary_and_the_audit_device_are_a
     let operator = Operator::new(3);
     operator.run(&format!("coffer {CREATE} {NEW_SET} -admin=admin eu $m0 && coffer {CREATE} us $m1 $m2"));
     operator.run("cp $d1/etc/coffer.hcl before; ssh $m0 sudo systemctl stop coffer; rm .vault-token; mv .config/coffer/set-keys held");
-    operator.run("rm audit.log; mkdir audit.log; sh $MACHINES/unit $d1 reload; sh $MACHINES/unit $d2 reload");
+    operator.run("rm audit.log; mkdir audit.log; ssh $m1 sudo systemctl restart coffer; ssh $m2 sudo systemctl restart coffer");
+    operator.run("cat held/key-* | coffer operator unseal -all -site=us");
     let command = format!("coffer site root-token {EXEC} us");
     operator.fails(&format!("cat held/key-[12] | {command}"), "key 3 of 3");
     operator.fails(&format!("cat held/key-[12] held/admin-password | {command}"), "Error generating a root token");
     operator.prints(&format!("cat held/key-[245] | {command} >token; VAULT_TOKEN=$(cat token) coffer audit list -site=us"), "file/");
     operator.fails("VAULT_TOKEN=$(cat token) coffer secrets list -site=us", "Code: 500");
     operator.run("cmp before $d1/etc/coffer.hcl && ! grep unauthenticated $d2/etc/coffer.hcl");
-    operator.eventually("coffer operator generate-root -site=us -status", "permission denied");
+    operator.eventually("coffer operator generate-root -site=us -status", "Code: 403");
 }
