@@ -56,6 +56,8 @@ pub fn run_blocking_in_place<T>(work: impl FnOnce() -> T) -> T {
 
 /// Runs `work`, which blocks occasionally, on a thread of its own. `name` is the thread name, of at most 15 bytes.
 ///
+/// `work` must wait for other tasks only by `await`, because the simulator runs it on their thread.
+///
 /// # Errors
 /// If the thread cannot be created.
 pub fn on_own_thread(name: &str, work: impl Future<Output = ()> + Send + 'static) -> io::Result<()> {
@@ -65,6 +67,18 @@ pub fn on_own_thread(name: &str, work: impl Future<Output = ()> + Send + 'static
         return Ok(());
     }
     std::thread::Builder::new().name(name.to_owned()).spawn(move || futures::executor::block_on(work)).map(|_| ())
+}
+
+/// Runs a blocking loop whose effects no task observes, such as the writeback of a file. The simulator doesn't run it.
+///
+/// # Errors
+/// If the thread cannot be created.
+pub fn in_background(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    #[cfg(feature = "sim")]
+    if simulated::runs_inline() {
+        return Ok(());
+    }
+    std::thread::Builder::new().name(name.to_owned()).spawn(work).map(|_| ())
 }
 
 /// Switch for the simulator.

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
-use coffer_pool::on_own_thread;
+use coffer_pool::in_background;
 use coffer_telemetry::LogRateLimit;
 
 const BYTES_PER_SYNC: usize = 1024 * 1024;
@@ -29,7 +29,7 @@ impl<W> SyncingWriter<W> {
         let (sync_requests, requests) = sync_channel(1);
         let unsynced_bytes = Arc::<AtomicUsize>::default();
         let writer = Self { inner, unsynced_bytes: unsynced_bytes.clone(), sync_requests };
-        on_own_thread("audit-sync", async move {
+        in_background("audit-sync", move || {
             let (log_limit, mut is_open) = (LogRateLimit::default(), true);
             while is_open {
                 is_open = requests.recv_timeout(SYNC_INTERVAL) != Err(RecvTimeoutError::Disconnected);
