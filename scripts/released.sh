@@ -31,8 +31,10 @@ mv "$source/Cargo.new" "$source/Cargo.toml"
 cp src/store/storage/build.rs "$(find "$source/src" -path '*/storage/build.rs')"
 
 # With a wrapper, Cargo keeps the release's own crates apart from today's, which have the same names and versions.
+# The output is shown only after a failure: a release can't be changed to satisfy the warnings of a newer compiler.
 build=${CARGO_TARGET_DIR:-${home%/released}/target}
-(cd "$source" && CARGO_INCREMENTAL=0 CARGO_BUILD_BUILD_DIR=$build CARGO_TARGET_DIR=$source/target RUSTC_WORKSPACE_WRAPPER=$(command -v env) cargo build --quiet --locked --bin coffer >&2)
+(cd "$source" && CARGO_INCREMENTAL=0 CARGO_BUILD_BUILD_DIR=$build CARGO_TARGET_DIR=$source/target RUSTC_WORKSPACE_WRAPPER=$(command -v env) cargo build --quiet --locked --bin coffer) &>"$source/build.log" ||
+  { cat "$source/build.log" >&2; die "$revision does not build"; }
 cp "$source/target/debug/coffer" "$program.new"
 mv "$program.new" "$program"
 echo "$program"
