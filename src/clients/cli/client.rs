@@ -51,6 +51,8 @@ pub(crate) struct Notices {
     pub retained_until: OnceLock<String>,
     /// The sites that had not confirmed the last removal.
     pub unconfirmed_sites: Mutex<Option<String>>,
+    /// The site that has got a call for one cluster, because it is the first in the list of nodes.
+    pub default_site: OnceLock<String>,
 }
 
 /// Client of one command. Clones share connections.
@@ -69,6 +71,9 @@ impl Client {
     /// Creates a client. `program` is the name of this program in printed calls.
     pub fn new(connection: Connection, token: Option<Secret<String>>, explain: Option<OutputOnly>, program: &str) -> Self {
         Self { connection, token, explain, program: program.to_owned(), agents: Arc::default(), notices: Arc::default() }
+    }
+    pub(crate) fn notices(&self) -> &Notices {
+        &self.notices
     }
     pub(crate) fn with_notices(self, notices: Arc<Notices>) -> Self {
         Self { notices, ..self }
@@ -260,7 +265,7 @@ impl Client {
         if let Some(explain) = self.explain {
             return Err(CallError::Printed(self.printed_call(explain, call)));
         }
-        let client = self.at_first_cluster();
+        let client = self.at_default_site();
         let url = client.url(call);
         let mut response = client.follow(
             call.method,
@@ -289,7 +294,7 @@ impl Client {
         if let Some(explain) = self.explain {
             return Err(CallError::Printed(self.printed_call(explain, &call)));
         }
-        let client = self.at_first_cluster();
+        let client = self.at_default_site();
         let url = client.url(&call);
         let mut headers = self.headers(&call);
         // The server can reject or redirect the request before the body is sent.

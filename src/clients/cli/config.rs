@@ -258,7 +258,8 @@ impl Connection {
         let mut connection = Self::gather(parsed, addresses, &defaults)?;
         if let Some(first) = nodes.first().filter(|first| !first.site.is_empty() && !is_given) {
             let cluster = Vec::from_iter(nodes.iter().filter(|node| node.site == first.site).map(|node| node.url.as_str()));
-            connection.sites = Arc::new(connection.sites.with_first_cluster(&cluster));
+            let default_site = (cluster.len() < nodes.len()).then(|| first.site.clone());
+            connection.sites = Arc::new(connection.sites.with_first_cluster(&cluster, default_site));
         }
         if nodes.iter().any(|node| node.url == connection.address) {
             connection.trust_by_default(&folder);

@@ -192,8 +192,11 @@ impl Invocation {
                 .map(|ending| if prints_responses { ending } else { Ending::Partial(DEFERRED.into()) }),
         )
     }
-    /// Prints where the data that the command has removed remains: at other sites, and in the history.
-    pub fn show_remains(&self) {
+    /// Prints which site has got the command, and where removed data remains: at other sites, and in the history.
+    pub fn show_notices(&self) {
+        if let Some(site) = self.notices.default_site.get() {
+            self.warn(&format!("This command went to the site {site:?}. Choose another one with -site."));
+        }
         if let Some(sites) = &*self.notices.unconfirmed_sites.lock() {
             self.warn(&format!("Not yet confirmed by: {sites}. With -all-sites, the command waits for all sites."));
         }

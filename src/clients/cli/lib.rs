@@ -179,7 +179,7 @@ fn run_command(program: &str, command: &'static command::Command, parsed: Parsed
         invocation.warn("WARNING! VAULT_SRV_LOOKUP has no effect: put the host and the port into VAULT_ADDR");
     }
     let outcome = (command.run)(&mut invocation);
-    invocation.show_remains();
+    invocation.show_notices();
     let ending = invocation.show_deferred().unwrap_or(outcome)?;
     invocation.check_printed()?;
     invocation.stdout.check()?;

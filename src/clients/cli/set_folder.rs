@@ -141,12 +141,17 @@ impl SetFolder {
         files::replace(&self.0.join(CA_CERT), certificate, 0o644, None)
     }
 
+    /// Returns the path of a file that belongs to `site`.
+    pub fn site_file(&self, site: &str, extension: &str) -> PathBuf {
+        self.0.join(format!("{site}.{extension}"))
+    }
+
     /// Returns the text that the nodes of `site` add to their configuration.
     ///
     /// # Errors
     /// If the file is unreadable.
     pub fn site_config(&self, site: &str) -> Result<Option<String>, Failure> {
-        read_if_present(&self.0.join(format!("{site}.hcl")))
+        read_if_present(&self.site_file(site, "hcl"))
     }
 
     /// Stores the text of [`Self::site_config`].
@@ -155,7 +160,7 @@ impl SetFolder {
     /// If the file cannot be written.
     pub fn store_site_config(&self, site: &str, text: &str) -> Result<(), Failure> {
         files::create_folder(&self.0, 0o700)?;
-        files::replace(&self.0.join(format!("{site}.hcl")), text, 0o600, None)
+        files::replace(&self.site_file(site, "hcl"), text, 0o600, None)
     }
 
     /// Returns the folder of the next authority.

@@ -130,7 +130,7 @@ const CONFIG: Fields = Fields::Typed(&[&[
         .with_default("0"),
     Field::new("intended", FieldType::Flag, "Stores the resulting protection as the intended one, so that less is a finding. false forgets it."),
     Field::new("intended_nodes", FieldType::Map, "Nodes that sites should have, as SITE=ADDRESS ADDRESS. SITE= forgets one. Other sites stay."),
-    Field::new("intended_features", FieldType::List, "Those of audit, backups and history that should be on."),
+    Field::new("intended_features", FieldType::List, "Those of audit, backups, history and offsite-backups that should be on."),
     Field::new("outage_unheard", FieldType::Text, "refuse: without automatic failover, a primary that reaches no site after an outage waits for one.")
         .with_default("write"),
     Field::new("portable", FieldType::Flag, "Whether new tokens, leases and certificates of shared mounts outlive their site.")

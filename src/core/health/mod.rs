@@ -87,8 +87,8 @@ impl HealthReporter {
 
     /// Returns the report of this node about itself. Works while sealed.
     pub fn process(&self) -> Process {
-        let HealthDeps { ctx, seal, audit, .. } = &self.deps;
-        let status = seal.status().ok();
+        let HealthDeps { ctx, seal, audit, auto_snapshots, .. } = &self.deps;
+        let (status, audit) = (seal.status().ok(), audit.health());
         Process {
             is_removed: status.as_ref().is_some_and(|status| status.removed_from_cluster),
             awaits_migration: status.is_some_and(|status| status.migration),
@@ -100,8 +100,10 @@ impl HealthReporter {
             now_ms: ctx.now().0,
             is_sealed: ctx.keys().is_err(),
             auto_unseal_error: seal.auto_unseal_error(),
-            failing_audit_devices: audit.health().failing.into_keys().collect(),
-            lacks_audit_fallback: audit.health().lacks_fallback,
+            failing_audit_devices: audit.failing.into_keys().collect(),
+            truncated_audit_devices: audit.truncated,
+            lacks_audit_fallback: audit.lacks_fallback,
+            backup_obstacles: auto_snapshots.obstacles(),
             machine: self.machine.lock().clone(),
         }
     }

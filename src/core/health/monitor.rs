@@ -33,7 +33,7 @@ impl FindingGauges {
 }
 
 impl HealthReporter {
-    /// Refreshes the report and the gauges while this node is active, until `stop`.
+    /// Refreshes the report and the gauges while this node is active, and checks the destinations of backups, until `stop`.
     pub async fn monitor(self: Arc<Self>, mut node_state: watch::Receiver<NodeState>, stop: CancellationToken) {
         let mut gauges = FindingGauges::default();
         let terms = async {
@@ -46,7 +46,7 @@ impl HealthReporter {
                 *self.latest.lock() = None;
             }
         };
-        stop.run_until_cancelled(terms).await;
+        stop.run_until_cancelled(futures::future::join(terms, self.deps.auto_snapshots.check_destinations())).await;
     }
 
     async fn refresh(&self, gauges: &mut FindingGauges) {

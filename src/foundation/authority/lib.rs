@@ -1,7 +1,7 @@
 //! Certificates of the API for sets that `coffer setup` has created.
 //!
 //! The operator keeps the root. Each invitation has an intermediate authority that is constrained to the invited hosts. All keys are ECDSA
-//! P-256, which browsers accept.
+//! P-256, which browsers accept. The alternative names of an intermediate are the names of its site, which all its certificates get.
 //! Not here: certificates of the cluster port (`coffer_crypto::cert`), the engine `pki`.
 
 mod address;
@@ -69,6 +69,8 @@ pub struct Authority {
     key: Secret<String>,
     not_after: Timestamp,
     is_root: bool,
+    /// Hosts that each certificate has besides that of its node.
+    names: Vec<String>,
 }
 
 impl Authority {
@@ -88,16 +90,22 @@ impl Authority {
     /// If the certificate is no authority's, or the key belongs to another one.
     pub fn from_pem(certificate: String, key: Secret<String>) -> Result<Self, AuthorityError> {
         let pair = key_pair(&key)?;
-        let (not_after, is_root) = inspect(&certificate, |parsed| {
+        let (not_after, is_root, names) = inspect(&certificate, |parsed| {
             if !parsed.is_ca() {
                 return Err(AuthorityError::Invalid("authority's certificate"));
             }
             if parsed.public_key().subject_public_key.data != pair.public_key_raw() {
                 return Err(AuthorityError::KeyMismatch);
             }
-            Ok((not_after(parsed), parsed.subject() == parsed.issuer()))
+            Ok((not_after(parsed), parsed.subject() == parsed.issuer(), hosts_of(parsed)))
         })?;
-        Ok(Self { certificate, key, not_after, is_root })
+        Ok(Self { certificate, key, not_after, is_root, names })
+    }
+
+    /// Returns a root whose certificates, and those of its further intermediates, are also valid for the `names` of a site.
+    #[must_use]
+    pub fn with_names(&self, names: &[NodeAddress]) -> Self {
+        Self { names: names.iter().map(|name| name.host().to_owned()).collect(), ..self.clone() }
     }
 
     /// Returns the certificate in PEM.
@@ -116,7 +124,7 @@ impl Authority {
     /// See [`AuthorityError`].
     pub fn generate_intermediate(&self, site: &str, nodes: &[NodeAddress], now: Timestamp) -> Result<Self, AuthorityError> {
         let key = generate_key_pair()?;
-        let certificate = self.certify(intermediate_params(site, nodes, now)?, &key)?;
+        let certificate = self.certify(intermediate_params(site, nodes, &self.names, now)?, &key)?;
         Self::from_pem(certificate, Secret::new(key.serialize_pem()))
     }
 
@@ -133,7 +141,7 @@ impl Authority {
         nodes: &[NodeAddress],
         now: Timestamp,
     ) -> Result<(Self, String), AuthorityError> {
-        let (key, params) = (generate_key_pair()?, intermediate_params(site, nodes, now)?);
+        let (key, params) = (generate_key_pair()?, intermediate_params(site, nodes, &self.names, now)?);
         let (own, of_next) = (self.certify(params.clone(), &key)?, next.certify(params, &key)?);
         Ok((Self::from_pem(own + &of_next, Secret::new(key.serialize_pem()))?, of_next))
     }
@@ -184,7 +192,8 @@ impl Authority {
         // Without a DNS name in the certificate, GnuTLS applies name constraints to any common name.
         params.distinguished_name.remove(DnType::CommonName);
         params.distinguished_name.push(DnType::OrganizationName, "Coffer node");
-        params.subject_alt_names = vec![host_name(host)?];
+        let names = self.names.iter().map(String::as_str).filter(|name| *name != host);
+        params.subject_alt_names = [host].into_iter().chain(names).map(host_name).collect::<Result<_, _>>()?;
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
@@ -225,14 +234,15 @@ fn site_authority_name(site: &str) -> String {
     format!("Coffer site {site:.32}")
 }
 
-fn intermediate_params(site: &str, nodes: &[NodeAddress], now: Timestamp) -> Result<CertificateParams, AuthorityError> {
+fn intermediate_params(site: &str, nodes: &[NodeAddress], names: &[String], now: Timestamp) -> Result<CertificateParams, AuthorityError> {
     let ip_subtree = |ip: IpAddr| GeneralSubtree::IpAddress(CidrSubnet::from_addr_prefix(ip, if ip.is_ipv4() { 32 } else { 128 }));
     // A type of name without any subtree is unconstrained, so each type gets one that matches no server.
     let mut permitted_subtrees = vec![GeneralSubtree::DnsName("invalid".to_owned()), ip_subtree([0, 0, 0, 0].into())];
-    for host in nodes.iter().map(NodeAddress::host) {
+    for host in nodes.iter().map(NodeAddress::host).chain(names.iter().map(String::as_str)) {
         permitted_subtrees.push(host.parse().map_or_else(|_| GeneralSubtree::DnsName(host.to_owned()), ip_subtree));
     }
     let mut params = authority_params(&site_authority_name(site), 0, now, now)?;
+    params.subject_alt_names = names.iter().map(|name| host_name(name)).collect::<Result<_, _>>()?;
     params.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     Ok(params)
@@ -395,6 +405,20 @@ mod tests {
                 assert_eq!(site.issue(host, &public_key, NOW).is_ok(), host == invited, "{invited} {host}");
                 assert_eq!(site.check_host(host, NOW).is_ok(), host == invited, "{invited} {host}");
             }
+        }
+    }
+
+    #[test]
+    fn a_stored_intermediate_gives_each_node_the_names_of_its_site() {
+        let [node, name, ip] = ["10.0.1.1", "eu.example.com", "10.9.9.9"].map(|host| NodeAddress::parse(host).unwrap());
+        let (root, public_key) = (Authority::generate_root(NOW).unwrap(), public_key_of(&generate_key().unwrap()).unwrap());
+        let named = root.with_names(&[name, ip]);
+        let site = named.generate_intermediate("eu", &[node], NOW).unwrap();
+        for authority in [named, Authority::from_pem(site.certificate, site.key).unwrap()] {
+            let chain = authority.issue("10.0.1.1", &public_key, NOW).unwrap();
+            let hosts = ["10.0.1.1", "eu.example.com", "10.9.9.9", "us.example.com"];
+            assert_eq!(hosts.map(|host| verifies(&root, &chain, host)), [true, true, true, false]);
+            assert_eq!(NodeCertificate::parse(&chain).unwrap().host, "10.0.1.1");
         }
     }
 

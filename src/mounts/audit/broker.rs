@@ -21,6 +21,8 @@ pub struct AuditHealth {
     pub is_total: bool,
     /// Reports whether there are devices, and each has a filter.
     pub lacks_fallback: bool,
+    /// The paths of the devices that have deleted records early.
+    pub truncated: Vec<String>,
 }
 
 /// All enabled devices.
@@ -65,7 +67,8 @@ impl Broker {
         let are_all_filtered = devices.values().all(has_filter);
         let mut needed = devices.iter().filter(|(_, device)| are_all_filtered || !has_filter(device));
         let is_total = !failing.is_empty() && needed.all(|(path, _)| failing.contains_key(path));
-        AuditHealth { is_total, failing, lacks_fallback: are_all_filtered && !devices.is_empty() }
+        let truncated = devices.iter().filter(|(_, device)| device.is_truncated()).map(|(path, _)| path.clone()).collect();
+        AuditHealth { is_total, failing, truncated, lacks_fallback: are_all_filtered && !devices.is_empty() }
     }
 
     /// Paths of all devices.

@@ -48,6 +48,11 @@ impl Device {
         self.trouble.load_full()
     }
 
+    /// See [`AuditDevice::is_truncated`].
+    pub fn is_truncated(&self) -> bool {
+        self.writer.is_truncated()
+    }
+
     /// Writes the record of `event`. `path` names the device in the log.
     ///
     /// # Errors

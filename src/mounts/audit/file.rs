@@ -7,6 +7,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 
@@ -23,7 +24,7 @@ const MODE_DEFAULT: u32 = 0o600;
 const NON_BLOCKING: i32 = nix::fcntl::OFlag::O_NONBLOCK.bits();
 
 enum FileTarget {
-    File { path: PathBuf, mode: u32, rotation: Option<Rotation> },
+    File { path: PathBuf, mode: u32, rotation: Option<Rotation>, is_truncated: Arc<AtomicBool> },
     Stdout,
     Discard,
 }
@@ -46,7 +47,9 @@ fn open(options: &BTreeMap<String, String>) -> Result<Arc<dyn AuditDevice>, Audi
         "/dev/null" => FileTarget::Discard,
         word if word.eq_ignore_ascii_case("stdout") => FileTarget::Stdout,
         word if word.eq_ignore_ascii_case("discard") => FileTarget::Discard,
-        path => FileTarget::File { path: path.into(), mode: mode(options)?, rotation: Rotation::parse(options)? },
+        path => {
+            FileTarget::File { path: path.into(), mode: mode(options)?, rotation: Rotation::parse(options)?, is_truncated: Arc::default() }
+        }
     };
     let writer = target.open()?;
     queued("audit-file", FileSink { target, writer, is_torn: false })
@@ -67,7 +70,7 @@ impl FileTarget {
         match self {
             Self::Stdout => Ok(Box::new(io::stdout())),
             Self::Discard => Ok(Box::new(io::sink())),
-            Self::File { path, mode, rotation } => {
+            Self::File { path, mode, rotation, is_truncated } => {
                 let create_mode = if *mode == 0 { MODE_DEFAULT } else { *mode };
                 let mut options = OpenOptions::new();
                 options.append(true);
@@ -78,8 +81,8 @@ impl FileTarget {
                 if *mode != 0 {
                     file.set_permissions(std::fs::Permissions::from_mode(*mode)).map_err(to_error)?;
                 }
-                if let Some(rotation) = rotation {
-                    rotation.allocate(&file, path);
+                if rotation.is_some_and(|rotation| rotation.allocate(&file, path)) {
+                    is_truncated.store(true, Ordering::Relaxed);
                 }
                 let file = Arc::new(file);
                 Ok(Box::new(SyncingWriter::new(file.clone(), move || file.sync_data()).map_err(to_error)?))
@@ -130,6 +133,13 @@ impl Sink for FileSink {
     fn reopen(&mut self) -> Result<(), AuditError> {
         self.writer = self.target.open()?;
         Ok(())
+    }
+
+    fn truncation_flag(&self) -> Arc<AtomicBool> {
+        match &self.target {
+            FileTarget::File { is_truncated, .. } => is_truncated.clone(),
+            FileTarget::Stdout | FileTarget::Discard => Arc::default(),
+        }
     }
 }
 

@@ -78,6 +78,10 @@ pub trait AuditDevice: Send + Sync + 'static {
     /// # Errors
     /// If it can't be opened. Records continue to go to the old one.
     async fn reopen(&self) -> Result<(), AuditError>;
+    /// Reports whether the device has deleted records early since it was last opened.
+    fn is_truncated(&self) -> bool {
+        false
+    }
 }
 
 /// A type of device, as in `vault audit enable NAME`.

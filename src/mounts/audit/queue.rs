@@ -1,6 +1,7 @@
 //! One thread for each device. Queued records are written together, and a device that hangs blocks only its own queue.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -25,6 +26,10 @@ pub(super) trait Sink: Send + 'static {
     /// # Errors
     /// If it can't be opened. Records continue to go to the old one.
     fn reopen(&mut self) -> Result<(), AuditError>;
+    /// Returns the flag that the sink sets when it deletes records early.
+    fn truncation_flag(&self) -> Arc<AtomicBool> {
+        Arc::default()
+    }
 }
 
 type WriteResultSender = oneshot::Sender<Result<(), AuditError>>;
@@ -38,6 +43,7 @@ struct Queue {
     jobs: mpsc::Sender<Job>,
     /// Has one slot. While it is taken, the thread will read all queued jobs.
     wakeups: mpsc::Sender<()>,
+    is_truncated: Arc<AtomicBool>,
 }
 
 /// Wakes the thread when dropped, so also if its request is cancelled.
@@ -58,8 +64,9 @@ impl Drop for WakeGuard<'_> {
 pub(super) fn queued(thread: &str, sink: impl Sink) -> Result<Arc<dyn AuditDevice>, AuditError> {
     let (jobs, waiting) = mpsc::channel(QUEUE_LEN_MAX);
     let (wakeups, woken) = mpsc::channel(1);
+    let is_truncated = sink.truncation_flag();
     on_own_thread(thread, write_lines(sink, waiting, woken)).map_err(|error| AuditError::Open(error.to_string()))?;
-    Ok(Arc::new(Queue { jobs, wakeups }))
+    Ok(Arc::new(Queue { jobs, wakeups, is_truncated }))
 }
 
 /// Runs until the device is dropped.
@@ -101,7 +108,11 @@ impl AuditDevice for Queue {
         self.ask(|done| Job::Record(line, done)).await
     }
     async fn reopen(&self) -> Result<(), AuditError> {
+        self.is_truncated.store(false, Ordering::Relaxed);
         self.ask(Job::Reopen).await
+    }
+    fn is_truncated(&self) -> bool {
+        self.is_truncated.load(Ordering::Relaxed)
     }
 }
 
@@ -143,7 +154,7 @@ mod tests {
     async fn queued_records_are_written_together_with_separate_results() {
         let (jobs, waiting) = mpsc::channel(QUEUE_LEN_MAX);
         let (wakeups, woken) = mpsc::channel(1);
-        let device = Queue { jobs, wakeups };
+        let device = Queue { jobs, wakeups, is_truncated: Arc::default() };
         let together = join_all((0..100).map(|_| device.record(Bytes::from_static(b"line"))));
         // The writer starts once all requests wait.
         let begins = async {

@@ -80,6 +80,9 @@ impl AuditDevice for RetryOpen {
     async fn reopen(&self) -> Result<(), AuditError> {
         self.device(Duration::ZERO).await?.reopen().await
     }
+    fn is_truncated(&self) -> bool {
+        matches!(&*lock(&self.state), State::Open(device) if device.is_truncated())
+    }
 }
 
 #[cfg(test)]

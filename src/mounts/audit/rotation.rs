@@ -43,13 +43,16 @@ impl Rotation {
         Ok(())
     }
 
-    /// Allocates the space of `file`. On a full disk, the oldest files yield theirs.
-    pub(super) fn allocate(self, file: &File, path: &Path) {
-        let mut oldest_first = (1..=self.files).rev().map(|number| numbered(path, number));
-        while allocate(file, self.bytes).is_err_and(|error| error.kind() == ErrorKind::StorageFull) {
-            let Some(removed) = oldest_first.find(|path| fs::remove_file(path).is_ok()) else { return };
+    /// Allocates the space of `file`. On a full disk, the oldest files yield theirs. Reports whether it has deleted any.
+    pub(super) fn allocate(self, file: &File, path: &Path) -> bool {
+        let (mut oldest_first, mut has_removed) = ((1..=self.files).rev().map(|number| numbered(path, number)), false);
+        while allocate(file, self.bytes).is_err_and(|error| error.kind() == ErrorKind::StorageFull)
+            && let Some(removed) = oldest_first.find(|path| fs::remove_file(path).is_ok())
+        {
             tracing::error!(file = %removed.display(), "the disk is full, removed an audit file early");
+            has_removed = true;
         }
+        has_removed
     }
 }
 

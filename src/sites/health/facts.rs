@@ -30,6 +30,9 @@ pub struct Site {
     pub api_address: String,
     /// The site's part in replication.
     pub state: SiteState,
+    /// Of a site that the observer doesn't reach: whether it has told the operator's computer that it accepts shared writes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_probed_primary: bool,
     /// The reason why the site has not reported its nodes.
     pub error: Option<String>,
     /// The round trip from the observer.
@@ -172,7 +175,7 @@ pub struct Description {
 
 impl Description {
     /// The features that a description can name.
-    pub const FEATURES: [&str; 3] = ["audit", "backups", "history"];
+    pub const FEATURES: [&str; 4] = ["audit", "backups", "history", "offsite-backups"];
 
     /// Reports whether nothing is described.
     pub fn is_empty(&self) -> bool {
@@ -307,23 +310,21 @@ pub struct Process {
     pub auto_unseal_error: Option<String>,
     /// The paths of its audit devices that fail.
     pub failing_audit_devices: Vec<String>,
+    /// The paths of its audit devices that have deleted files early, because their disk was full.
+    pub truncated_audit_devices: Vec<String>,
+    /// The reasons why it can't write to folders for snapshots, by the name of their schedule.
+    pub backup_obstacles: BTreeMap<String, String>,
     /// Whether its cluster has removed it.
-    #[serde(default)]
     pub is_removed: bool,
     /// Whether it waits for the keys of a seal migration.
-    #[serde(default)]
     pub awaits_migration: bool,
     /// Whether its cluster has auto-unseal without recovery keys.
-    #[serde(default)]
     pub lacks_recovery_keys: bool,
     /// Why its last reload has failed.
-    #[serde(default)]
     pub reload_error: Option<String>,
     /// Why it can't renew the certificate of its API.
-    #[serde(default)]
     pub renewal_error: Option<String>,
     /// Whether all of its audit devices have a filter.
-    #[serde(default)]
     pub lacks_audit_fallback: bool,
     /// Disk, memory and certificates.
     pub machine: Machine,

@@ -104,7 +104,7 @@ kinds! {
     ReloadFailed = "reload_failed",
     /// A cluster with auto-unseal has no recovery keys.
     NoRecoveryKeys = "no_recovery_keys",
-    /// Some requests reach no audit device.
+    /// Some requests have no audit record.
     AuditIncomplete = "audit_incomplete",
     /// The configuration of a node has an unknown key.
     UnknownSetting = "unknown_setting",

@@ -83,6 +83,10 @@ fn add_unreported_nodes(report: Report, client: &Client, listed: &[ListedNode]) 
         let probed = nodes.iter().zip(probe_all(&nodes)).map(|(node, status)| node_of(node, status.as_ref()));
         if is_silent {
             site.nodes = probed.collect();
+            let active = nodes.iter().zip(&site.nodes).find(|(_, node)| node.state == NodeState::Active);
+            if let Some(generation) = active.filter(|_| site.copy_of.is_none()).and_then(|(node, _)| node.generation_as_primary()) {
+                (site.is_probed_primary, site.generation) = (true, generation);
+            }
         } else {
             // An unsealed node is a member that the list names by another address.
             let outsiders = probed.filter(|node| matches!(node.state, NodeState::Sealed | NodeState::Unreachable));

@@ -72,7 +72,7 @@ impl Sites {
             return client.send_to_address(&request);
         }
         if request.is_at(&SITE_PATHS) {
-            return client.at_first_cluster().send_to_address(&request);
+            return client.at_default_site().send_to_address(&request);
         }
         let mut key = [0; 16];
         getrandom::fill(&mut key).map_err(|error| CallError::Local(Failure::local(format!("no randomness: {error}"))))?;

@@ -32,6 +32,8 @@ pub struct Sites {
     configured: Vec<Arc<Site>>,
     /// The configured addresses that are known to be nodes of one cluster with the first.
     first_cluster: Vec<Arc<Site>>,
+    /// The id of that cluster, if the user has several and has chosen none.
+    default_site: Option<String>,
     learned: Mutex<Vec<Arc<Site>>>,
     session: Session,
     /// The replication set of the first site that has reported one.
@@ -44,9 +46,9 @@ impl Sites {
     }
 
     /// Returns the same sites, of which those at `addresses` are the nodes of the first one's cluster.
-    pub(crate) fn with_first_cluster(&self, addresses: &[&str]) -> Self {
+    pub(crate) fn with_first_cluster(&self, addresses: &[&str], default_site: Option<String>) -> Self {
         let first_cluster = self.configured.iter().filter(|site| addresses.contains(&site.address.as_str())).cloned().collect();
-        Self { first_cluster, ..Self::new(self.configured.clone()) }
+        Self { first_cluster, default_site, ..Self::new(self.configured.clone()) }
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<Site>> {
@@ -172,6 +174,14 @@ impl Client {
     pub(crate) fn at_first_cluster(&self) -> Self {
         let serving = self.connection().sites.first_cluster.iter().find(|node| node.health(self) >= Health::CutOff);
         serving.map_or_else(|| self.clone(), |node| self.at_site(node))
+    }
+
+    /// As [`Self::at_first_cluster`], for a call that only this cluster gets. The command names a site that the user hasn't chosen.
+    pub(crate) fn at_default_site(&self) -> Self {
+        if let Some(id) = &self.connection().sites.default_site {
+            self.notices().default_site.get_or_init(|| id.clone());
+        }
+        self.at_first_cluster()
     }
 
     /// Returns a client for the site that a request would go to now.

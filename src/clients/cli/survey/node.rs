@@ -157,6 +157,12 @@ impl NodeClient {
         }
     }
 
+    /// Returns the generation of the node's cluster, if the node accepts shared writes.
+    pub fn generation_as_primary(&self) -> Option<u64> {
+        self.get("sys/ready/primary").ok()?;
+        self.get("sys/replication/performance/status").ok()?["data"]["generation"].as_u64()
+    }
+
     /// Returns the random id of the node's process.
     pub fn instance(&self) -> Result<String, String> {
         self.get("sys/live")?["instance"].as_str().map(str::to_owned).ok_or_else(|| "its response names no instance".to_owned())

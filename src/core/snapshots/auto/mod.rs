@@ -3,9 +3,9 @@
 //! A configuration belongs to the cluster, or to the set, whose primary runs it. The status is the cluster's own row. Restoring a snapshot
 //! changes none of them. Not here: the API (`api::snapshot_auto`), requests to buckets (`server`).
 
+mod checks;
 mod config;
 mod destination;
-mod folders;
 mod schedules;
 mod status;
 
@@ -39,8 +39,6 @@ use status::{SavedSnapshot, Status};
 
 /// Interval of the checks for due snapshots.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// Interval of the checks of local destinations.
-const CHECK_FOLDERS_EVERY: Duration = Duration::from_secs(10);
 /// Most configurations of a cluster: each may have a running snapshot, and has its own metrics.
 const CONFIGS_MAX: usize = 32;
 /// Time of the last successful snapshot, in seconds since 1970. Asks: is the backup recent enough?
@@ -65,8 +63,8 @@ pub struct AutoSnapshots {
     running: Mutex<BTreeMap<String, Timestamp>>,
     /// Configurations with gauges.
     measured: Mutex<BTreeSet<String>>,
-    /// The last check of each local destination.
-    folder_states: Mutex<BTreeMap<String, folders::FolderState>>,
+    /// The last check of each destination.
+    destinations: Mutex<BTreeMap<String, checks::DestinationState>>,
     task: Mutex<Option<(JoinHandle<()>, DropGuard)>>,
 }
 
@@ -79,21 +77,8 @@ impl fmt::Debug for AutoSnapshots {
 impl AutoSnapshots {
     /// Serves the API at once; saves snapshots after the start.
     pub fn new(ctx: Arc<NodeContext>, snapshots: Arc<Snapshots>, objects: Arc<dyn ObjectStorage>) -> Arc<Self> {
-        let (running, measured, folder_states, task) = Default::default();
-        Arc::new(Self { ctx, snapshots, objects, running, measured, folder_states, task })
-    }
-
-    async fn run(self: Arc<Self>, stop: CancellationToken) {
-        tokio::join!(self.clone().save_when_due(stop), self.check_folders());
-    }
-
-    async fn check_folders(&self) {
-        loop {
-            let folders = self.folders().unwrap_or_default();
-            let states = if folders.is_empty() { None } else { run_blocking(move || folders::check(folders)).await.ok() };
-            *self.folder_states.lock() = states.unwrap_or_default();
-            tokio::time::sleep(CHECK_FOLDERS_EVERY).await;
-        }
+        let (running, measured, destinations, task) = Default::default();
+        Arc::new(Self { ctx, snapshots, objects, running, measured, destinations, task })
     }
 
     async fn save_when_due(self: Arc<Self>, stop: CancellationToken) {
@@ -150,20 +135,13 @@ impl AutoSnapshots {
         &self,
         name: &str,
         owner: Owner,
-        mut config: AutoConfig,
+        config: AutoConfig,
         start: Timestamp,
         stop: &CancellationToken,
     ) -> Result<Attempt, String> {
-        if let (StorageTarget::S3(bucket), Some(identity)) = (&mut config.storage, &self.ctx.host_access.identity)
-            && bucket.access_key.is_none()
-        {
-            let fetched = fetch_from(&identity.aws(&bucket.region)?, &self.ctx.connector, start).await;
-            let (key, _) = fetched.map_err(|error| format!("missing access key: aws_access_key_id is not set, and there are {error}"))?;
-            (bucket.access_key, bucket.session_token) = (Some((key.access_key, key.secret_key)), key.session_token);
-        }
+        let destination = self.destination(name, owner, config).await?;
         let mut source = self.snapshots.open(stop.clone()).await.map_err(|error| error.to_string())?;
         let keys = self.ctx.keys().map_err(|sealed| sealed.to_string())?;
-        let destination = SnapshotDestination::new(config, name, &self.id_of(owner), self.objects.clone());
         let (clock, label) = (self.ctx.clock.clone(), name.to_owned());
         let node = self.ctx.own_name();
         let saved = run_blocking(move || {
@@ -174,6 +152,23 @@ impl AutoSnapshots {
             Ok::<_, String>(Attempt::finish(saved, &destination, &keys, label))
         });
         saved.await.map_err(|error| error.to_string())?
+    }
+
+    /// A bucket without an access key gets that of the host's cloud identity.
+    async fn destination(&self, name: &str, owner: Owner, mut config: AutoConfig) -> Result<SnapshotDestination, String> {
+        if let (StorageTarget::S3(bucket), Some(identity)) = (&mut config.storage, &self.ctx.host_access.identity)
+            && bucket.access_key.is_none()
+        {
+            let fetched = fetch_from(&identity.aws(&bucket.region)?, &self.ctx.connector, self.ctx.now()).await;
+            let (key, _) = fetched.map_err(|error| format!("missing access key: aws_access_key_id is not set, and there are {error}"))?;
+            (bucket.access_key, bucket.session_token) = (Some((key.access_key, key.secret_key)), key.session_token);
+        }
+        Ok(SnapshotDestination::new(config, name, &self.id_of(owner), self.objects.clone()))
+    }
+
+    async fn list_saved(&self, name: &str, owner: Owner, config: AutoConfig) -> Result<Vec<SnapshotFile>, String> {
+        let destination = self.destination(name, owner, config).await?;
+        run_blocking(move || destination.list()).await.map_err(|error| error.to_string())?
     }
 
     /// Returns the id that marks the files of `owner`. A successor removes those of the former primary.
@@ -275,7 +270,7 @@ impl ActiveNodeService for AutoSnapshotsPart {
 
     async fn start(&self) -> Result<(), StartError> {
         let stop = CancellationToken::new();
-        let task = tokio::spawn(self.0.clone().run(stop.clone()));
+        let task = tokio::spawn(self.0.clone().save_when_due(stop.clone()));
         *self.0.task.lock() = Some((task, stop.drop_guard()));
         Ok(())
     }

@@ -7,11 +7,9 @@ use coffer_types::Ttl;
 use serde_json::{Map, Value, json};
 
 use super::config::{self, AutoConfig, Owner, StorageTarget};
-use super::destination::SnapshotDestination;
 use super::status::Status;
 use super::{AutoSnapshots, CONFIGS_MAX};
 use crate::base::keys;
-use coffer_pool::run_blocking;
 use coffer_snapshot::SnapshotFile;
 
 /// Longest name of a configuration, in bytes.
@@ -134,22 +132,20 @@ impl AutoSnapshots {
     /// If the destination can't be listed.
     pub async fn saved(&self, txn: &mut Txn, name: &str) -> Result<Option<Vec<SnapshotFile>>, EngineError> {
         let Some(Schedule { owner, config, .. }) = self.schedule(txn, name)? else { return Ok(None) };
-        let destination = SnapshotDestination::new(config.map_err(EngineError::Invalid)?, name, &self.id_of(owner), self.objects.clone());
-        let listed = run_blocking(move || destination.list()).await.map_err(|error| EngineError::Internal(error.to_string()))?;
-        listed.map(Some).map_err(EngineError::Invalid)
+        self.list_saved(name, owner, config.map_err(EngineError::Invalid)?).await.map(Some).map_err(EngineError::Invalid)
     }
 
     pub(crate) fn health(&self, txn: &mut Txn) -> Result<Vec<Backup>, EngineError> {
         let mut backups = Vec::new();
         for Schedule { name, owner, interval, config } in self.schedules(txn)? {
             let status = Status::read(txn, &name)?;
-            let folder = self.folder_states.lock().get(&name).cloned().unwrap_or_default();
+            let checked = self.destinations.lock().get(&name).cloned().unwrap_or_default();
             let is_local = matches!(config, Ok(AutoConfig { storage: StorageTarget::Local { .. }, .. }));
-            let obstacle = config.err().or(folder.obstacle);
+            let obstacle = config.err().or(checked.obstacle);
             // A running snapshot removes older ones before it stores its status.
             let is_newest =
                 |url: &String| status.saved.as_ref().is_some_and(|saved| saved.url == *url) && !self.running.lock().contains_key(&name);
-            let missing = folder.missing.filter(is_newest).map(|url| format!("its newest file is gone, {url}"));
+            let missing = checked.missing.filter(is_newest).map(|url| format!("its newest file is gone, {url}"));
             let verified_ms = status.verified_ms.filter(|_| missing.is_none());
             let error = [status.error, status.verify_error].into_iter().find(|error| !error.is_empty()).or(missing);
             backups.push(Backup {

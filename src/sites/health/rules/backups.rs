@@ -2,16 +2,18 @@
 
 use super::{Findings, MINUTE_MS, Subject, command_at, roughly};
 use crate::Severity::Warning;
-use crate::{Backup, Kind, Set, Site};
+use crate::{Backup, Kind, NodeState, Set, Site};
 
 /// Time for saving and verifying a snapshot, besides one missed interval.
 const SLACK_MS: u64 = 10 * MINUTE_MS;
-const WRITABLE: &str = "A folder must be writable for the server of each node, as /var/lib/coffer-backups is.";
+const WRITABLE: &str = "A folder must be writable for the user coffer on each node. Except for /var/lib/coffer-backups, add it to the \
+                        unit's `ReadWritePaths`, and restart the node.";
 const SCHEDULES: &str = "sys/storage/raft/snapshot-auto";
 
 pub(super) fn check(set: &Set, findings: &mut Findings) {
     for site in &set.sites {
         let is_primary = set.primary().is_some_and(|primary| primary.id == site.id);
+        check_standbys(site, findings);
         for backup in &site.backups {
             if is_primary || !backup.follows_primary {
                 check_running(set, site, backup, findings);
@@ -25,9 +27,23 @@ pub(super) fn check(set: &Set, findings: &mut Findings) {
     }
 }
 
+/// The obstacles of the active node are those of its site.
+fn check_standbys(site: &Site, findings: &mut Findings) {
+    let may_save = |name: &String| !site.is_filtered || site.backups.iter().any(|backup| backup.name == *name && !backup.follows_primary);
+    for node in site.nodes.iter().filter(|node| node.state == NodeState::Standby) {
+        for (name, obstacle) in node.process.iter().flat_map(|process| &process.backup_obstacles).filter(|(name, _)| may_save(name)) {
+            let message = format!("As the active node, {} at {} could not save the snapshots {name:?}: {obstacle}.", node.name, site.id);
+            findings.add(Kind::BackupNotReady, Warning, Subject::Node(site, node), message, WRITABLE);
+        }
+    }
+}
+
 fn check_running(set: &Set, site: &Site, backup: &Backup, findings: &mut Findings) {
     let (subject, name) = (Subject::Site(site), &backup.name);
-    let advice = format!("Repair its destination. See {}.", command_at(site, "read", &format!("{SCHEDULES}/status/{name}")));
+    let advice = match backup.obstacle {
+        Some(_) if backup.is_local => WRITABLE.to_owned(),
+        _ => format!("Repair its destination. See {}.", command_at(site, "read", &format!("{SCHEDULES}/status/{name}"))),
+    };
     if let Some(error) = &backup.error {
         findings.add(Kind::BackupFailing, Warning, subject, format!("The snapshot {name:?} fails at {}: {error}.", site.id), &advice);
     }

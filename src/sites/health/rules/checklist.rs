@@ -43,10 +43,6 @@ pub(super) fn check(set: &Set, findings: &mut Findings) {
         open("No automated snapshots are saved.", advice);
     } else if set.sites.len() > 1 && !backups.any(|backup| backup.follows_primary) {
         open("Automated snapshots stop when their site is lost.", advice);
-    } else if settings.description.features.contains("backups")
-        && set.sites.iter().flat_map(|site| &site.backups).all(|backup| backup.is_local)
-    {
-        open("All snapshots are saved in a folder of their node.", "Copy them to another place, or add a schedule with a bucket.");
     }
 }
 

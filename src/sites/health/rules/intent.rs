@@ -39,16 +39,24 @@ pub(super) fn check(set: &Set, findings: &mut Findings) {
 
 fn check_features(set: &Set, settings: &Settings, findings: &mut Findings) {
     let intended = &settings.description.features;
-    let has_backups = set.sites.iter().any(|site| !site.backups.is_empty());
+    let mut backups = set.sites.iter().flat_map(|site| &site.backups).peekable();
+    let has_backups = backups.peek().is_some();
+    let schedule = "Restore it: `coffer write sys/storage/raft/snapshot-auto/set-config/NAME …`";
+    let bucket = "Send them to a bucket too: docs/tasks/backup.md#snapshots-that-follow-the-primary";
     for (feature, is_on, remedy) in [
-        ("audit", settings.audit_devices > 0, "coffer audit enable file file_path=FILE"),
-        ("backups", has_backups, "coffer write sys/storage/raft/snapshot-auto/set-config/NAME …"),
-        ("history", settings.history, "coffer write sys/config/history retention=72h"),
+        ("audit", settings.audit_devices > 0, "Restore it: `coffer audit enable file file_path=FILE`"),
+        ("backups", has_backups, schedule),
+        ("history", settings.history, "Restore it: `coffer write sys/config/history retention=72h`"),
+        ("offsite-backups", !has_backups || backups.any(|backup| !backup.is_local), bucket),
     ] {
         if intended.contains(feature) && !is_on {
+            let (message, choice) = match feature {
+                "offsite-backups" => ("All snapshots are lost with their machines.".to_owned(), "If you copy the folder yourself"),
+                _ => (format!("An intended feature is off: {feature}."), "To accept that"),
+            };
             let others = Vec::from_iter(intended.iter().map(String::as_str).filter(|other| *other != feature)).join(",");
-            let advice = format!("Restore it: `{remedy}`. To accept that: `{CONFIG} intended_features={others}`.");
-            findings.add(Kind::ProtectionLowered, Warning, Subject::Set, format!("An intended feature is off: {feature}."), advice);
+            let advice = format!("{remedy}. {choice}: `{CONFIG} intended_features={others}`.");
+            findings.add(Kind::ProtectionLowered, Warning, Subject::Set, message, advice);
         }
     }
 }

@@ -186,6 +186,10 @@ fn check_process(site: &Site, node: &Node, process: &Process, findings: &mut Fin
         let advice = "Enable a device for them: `coffer audit enable -path=rest file file_path=FILE fallback=true`.";
         findings.add(Kind::AuditIncomplete, Warning, Subject::Site(site), message, advice);
     }
+    for device in &process.truncated_audit_devices {
+        let message = format!("The disk of the audit device {device} of {name} was full, so its oldest files were deleted early.");
+        findings.add(Kind::AuditIncomplete, Warning, subject, message, "Free space on that disk, and send the node SIGHUP.");
+    }
     if !process.machine.unknown_keys.is_empty() {
         let message = format!("{name} ignores unknown keys of its configuration: {}.", process.machine.unknown_keys.join(", "));
         findings.add(Kind::UnknownSetting, Warning, subject, message, "Correct or remove them, and restart the node.");

@@ -74,6 +74,10 @@ fn has_replaced_voters(set: &Set, primary: &Site) -> bool {
     replaced > 0 && replaced * 2 >= primary.failover_voters.len()
 }
 
+fn replace_command(id: &str) -> String {
+    format!("`coffer site create -lost={id} {id} ADDRESS…`")
+}
+
 fn can_write(site: &Site) -> bool {
     site.active_node().and_then(|node| node.process.as_ref()?.machine.disk_free_bytes).is_none_or(|free| free >= DISK_RESERVE_BYTES)
 }
@@ -105,7 +109,8 @@ fn describe_unreachable(set: &Set, site: &Site) -> (String, String) {
         if count_nodes(site, NodeState::Sealed) > 0 { format!("{id} is sealed.") } else { format!("No active node of {id} responds.") };
     let advice = format!(
         "Start its nodes, and unseal them: `coffer operator unseal -all`. If they run, check the network and their disks, or wait for \
-         the end of a drill. If it is lost: `coffer site replace {id}`."
+         the end of a drill. If it is lost: {}.",
+        replace_command(id)
     );
     (message, advice)
 }
@@ -115,9 +120,12 @@ fn check_primary(set: &Set, primary: &Site, findings: &mut Findings) {
     if let Some(takeover) = &primary.takeover {
         check_takeover(set, primary, takeover, findings);
     }
-    for other in set.sites.iter().filter(|other| other.state == SiteState::Primary && other.id != primary.id && can_write(other)) {
-        let message = format!("{} still accepts writes, although {} has replaced it.", other.id, primary.id);
-        findings.add(Kind::TwoPrimaries, Critical, Subject::Site(other), message, "Stop its clients, and demote it.");
+    let accepts_writes = |site: &&Site| site.is_probed_primary || site.state == SiteState::Primary && can_write(site);
+    for other in set.sites.iter().filter(|other| other.id != primary.id).filter(accepts_writes) {
+        let (former, successor) = if other.generation > primary.generation { (primary, other) } else { (other, primary) };
+        let message = format!("{} still accepts writes, although {} has replaced it.", former.id, successor.id);
+        let demote = command_at(former, "write -f", "sys/replication/performance/primary/demote");
+        findings.add(Kind::TwoPrimaries, Critical, Subject::Site(former), message, format!("Stop its clients, and demote it: {demote}."));
     }
     if !primary.awaited_sites.is_empty() {
         let (id, awaited) = (&primary.id, primary.awaited_sites.join(", "));
@@ -134,7 +142,7 @@ fn check_primary(set: &Set, primary: &Site, findings: &mut Findings) {
     if primary.unfenced_primaries > 0 {
         let message = format!("A former primary has not acknowledged that {} has replaced it.", primary.id);
         let former = primary.takeover.as_ref().and_then(|takeover| takeover.from.as_deref()).unwrap_or("SITE");
-        let advice = format!("Start that site. If it is lost: `coffer site replace {former}`.");
+        let advice = format!("Start that site. If it is lost: {}.", replace_command(former));
         findings.add(Kind::UnfencedPrimary, Warning, subject, message, advice);
     }
 }
@@ -160,7 +168,7 @@ fn check_takeover(set: &Set, primary: &Site, takeover: &Takeover, findings: &mut
     let message = format!("{} took over from {from} at {}{cause}. {loss}", primary.id, wall_time(takeover.at_ms));
     let (severity, advice) = match former {
         Some(former) if is_cut_off(former) => (Critical, format!("{from} runs: see its finding.")),
-        Some(_) if is_former_lost => (Critical, format!("Start and unseal {from}, or replace it: `coffer site replace {from}`.")),
+        Some(_) if is_former_lost => (Critical, format!("Start and unseal {from}, or replace it: {}.", replace_command(from))),
         Some(_) => (Notice, format!("To switch back: `coffer replication switchover -to={from}`.")),
         None => (Notice, "Nothing needs to be done.".to_owned()),
     };
@@ -181,7 +189,7 @@ fn check_link(set: &Set, site: &Site, findings: &mut Findings) {
                 Warning,
                 subject,
                 message,
-                format!("{} shows the next step.", command_at(site, "replication status", "")),
+                format!("{} shows the next step of docs/runbooks/site.md#a-lost-site-returns.", command_at(site, "replication status", "")),
             );
         }
         // Without a primary, this is no finding of its own.
@@ -229,7 +237,14 @@ fn check_link(set: &Set, site: &Site, findings: &mut Findings) {
     }
     if site.diverged_writes > 0 {
         let message = format!("{id} has writes that the primary lacks: {}.", site.diverged_writes);
-        findings.add(Kind::DivergedWrites, Warning, subject, message, "Hand them over or discard them, as the runbook shows.");
+        let list = command_at(site, "list", "sys/replication/performance/divergence");
+        let hand_over = command_at(site, "write", "sys/replication/performance/divergence/hand-over all=true");
+        let advice = if site.copy_of.is_some() {
+            "Hand them over or discard them, as the runbook shows.".to_owned()
+        } else {
+            format!("Look at them: {list}. To keep them all: {hand_over}.")
+        };
+        findings.add(Kind::DivergedWrites, Warning, subject, message, advice);
     }
     if let Some(skew) = clock_skew(site.clock_skew_ms) {
         findings.add(
@@ -246,7 +261,8 @@ fn check_work(site: &Site, now_ms: u64, findings: &mut Findings) {
     let (subject, id) = (Subject::Site(site), &site.id);
     if site.work.failing_jobs > 0 {
         let message = format!("Jobs fail at {id}: {}.", site.work.failing_jobs);
-        findings.add(Kind::JobFailing, Warning, subject, message, format!("{} shows their errors.", command_at(site, "jobs", "")));
+        let advice = format!("{} shows their errors. Repair the cause, and retry a job that has ended.", command_at(site, "jobs", ""));
+        findings.add(Kind::JobFailing, Warning, subject, message, advice);
     }
     if !site.work.failing_rotations.is_empty() {
         let error = site.work.rotation_error.as_ref().map(|error| format!(" The first fails with {error:?}.")).unwrap_or_default();
@@ -255,13 +271,10 @@ fn check_work(site: &Site, now_ms: u64, findings: &mut Findings) {
     }
     if site.work.irrevocable_leases > 0 {
         let message = format!("Leases at {id} can't be revoked, so their credentials may still work: {}.", site.work.irrevocable_leases);
-        findings.add(
-            Kind::IrrevocableLeases,
-            Warning,
-            subject,
-            message,
-            "Repair the external system, and revoke them: `coffer lease revoke`.",
-        );
+        let list = command_at(site, "read", "sys/leases type=irrevocable include_child_namespaces=true");
+        let advice =
+            format!("List them: {list}. Repair the external system, and revoke each: {}.", command_at(site, "lease revoke", "-sync ID"));
+        findings.add(Kind::IrrevocableLeases, Warning, subject, message, advice);
     }
     if site.work.holds_expiry {
         let message = format!("The leases that {id} has restored from another cluster don't expire, so their secrets stay valid.");
@@ -273,7 +286,8 @@ fn check_work(site: &Site, now_ms: u64, findings: &mut Findings) {
     }
     if let Some((_, when)) = site.dr_token_expires_ms.and_then(|at| expiry(at, now_ms, DR_TOKEN_MARGIN_MS)) {
         let message = format!("The token that promotes the DR secondary of {id} {when}.");
-        findings.add(Kind::DrTokenExpires, Warning, subject, message, "Create a new one, and store it outside Coffer.");
+        let advice = format!("Create a new one, and store it outside Coffer: {}.", command_at(site, "replication dr-token", ""));
+        findings.add(Kind::DrTokenExpires, Warning, subject, message, advice);
     }
     if site.expiring_tenant_issuers > 0 {
         let message = format!("Default issuers in namespaces at {id} that expire soon: {}.", site.expiring_tenant_issuers);

@@ -8,6 +8,8 @@ mod topology;
 
 use serde_json::{Map, Value};
 
+pub(super) use topology::loss_line;
+
 use super::operator::DR_TOKEN;
 use crate::args::Flag;
 use crate::command::{Command, OutputKind};

@@ -87,7 +87,7 @@ fn skew_line(member: &Map<String, Value>) -> Option<String> {
 }
 
 /// Describes the data that only this site has; `None` if a DR secondary has a copy.
-fn loss_line(member: &Map<String, Value>) -> Option<String> {
+pub fn loss_line(member: &Map<String, Value>) -> Option<String> {
     let data = member.get("local_data").filter(|data| data.is_object())?;
     if !member.get("dr_secondaries")?.as_array()?.is_empty() {
         return None;

@@ -7,6 +7,7 @@ use super::server::LocalServer;
 use super::{config_file, show_dry_run};
 use crate::call::ApiCall;
 use crate::commands::operator::init::{KEYS_LOST, machine_form};
+use crate::commands::site::names::SiteNames;
 use crate::commands::site::texts;
 use crate::failure::{Ending, Failure, Outcome};
 use crate::input;
@@ -22,6 +23,10 @@ pub(super) fn run(run: &Invocation, machine: &Machine, site: &str) -> Outcome {
     let ((shares, threshold), admin) = (key_counts(run)?, admin_name(run)?);
     let own_ca = own_ca(run, machine)?;
     let folder = SetFolder::locate()?;
+    let names = SiteNames::chosen(run, &folder, site)?;
+    if machine.has_own_certificate && run.parsed.has("names") {
+        return Err(Failure::local("-names and -tls-cert-file exclude each other: put the names into your certificate"));
+    }
     let address = machine.address.api_url();
     let earlier = machine.resume(site, None)?;
     if earlier.as_ref().is_some_and(|progress| progress.stage == Stage::Done) {
@@ -43,7 +48,7 @@ pub(super) fn run(run: &Invocation, machine: &Machine, site: &str) -> Outcome {
         own_ca.as_ref().map_or(Ok(()), |pem| folder.store_authority(pem, None))?;
         (own_ca, None)
     } else {
-        let (root, intermediate) = issue_certificate(machine, &folder, site)?;
+        let (root, intermediate) = issue_certificate(machine, &folder, site, &names)?;
         (Some(root.certificate().to_owned()), Some(intermediate))
     };
     folder.update_nodes(|_| false, &[ListedNode { url: address.clone(), site: site.to_owned() }])?;
@@ -122,14 +127,15 @@ fn own_ca(run: &Invocation, machine: &Machine) -> Result<Option<String>, Failure
 }
 
 /// Writes the node's key and certificate. Returns the root, and the intermediate authority that has issued the certificate.
-fn issue_certificate(machine: &Machine, folder: &SetFolder, site: &str) -> Result<(Authority, Authority), Failure> {
+fn issue_certificate(machine: &Machine, folder: &SetFolder, site: &str, names: &SiteNames) -> Result<(Authority, Authority), Failure> {
     let now = SystemClock.now();
     let root = match folder.authority()? {
         Some(root) => root,
         None => Authority::generate_root(now)?,
     };
     folder.store_authority(root.certificate(), Some(root.key()))?;
-    let intermediate = root.generate_intermediate(site, std::slice::from_ref(&machine.address), now)?;
+    names.store(folder)?;
+    let intermediate = names.issuer(&root).generate_intermediate(site, std::slice::from_ref(&machine.address), now)?;
     machine.store_certificate(&intermediate)?;
     Ok((root, intermediate))
 }

@@ -42,6 +42,7 @@ pub const COMMANDS: &[Command] = &[Command {
         Flag::number("key-shares", "With -site: number of unseal keys, or of recovery keys. Default: 5."),
         Flag::number("key-threshold", "With -site: number of keys that unseal. Default: 3."),
         Flag::text("admin", "With -site: name of a user to create, who can log in at every site and has all permissions."),
+        Flag::text("names", "With -site: further hosts for the certificates of the site, with commas between them, at most 16."),
         Flag::text("include", "File whose text is added to the configuration, such as a seal stanza."),
         Flag::text(
             "tls-cert-file",
@@ -66,7 +67,7 @@ pub const COMMANDS: &[Command] = &[Command {
     run,
 }];
 
-const FIRST_NODE_FLAGS: [&str; 6] = ["site", "step", "key-shares", "key-threshold", "admin", "tls-ca-file"];
+const FIRST_NODE_FLAGS: [&str; 7] = ["site", "step", "names", "key-shares", "key-threshold", "admin", "tls-ca-file"];
 
 fn run(run: &mut Invocation) -> Outcome {
     run.expect_args(0, 0)?;

@@ -1,7 +1,10 @@
 //! `site config`: prints the configuration of a program in front of the set, from the list of nodes.
 
+use std::net::IpAddr;
+
 use serde_json::json;
 
+use super::names::SiteNames;
 use crate::args::Flag;
 use crate::command::{Command, OutputKind};
 use crate::failure::{Ending, Failure, Outcome};
@@ -81,8 +84,9 @@ fn haproxy(nodes: &[ListedNode], ca_file: &str) -> Result<String, Failure> {
         }
         for (number, node) in (1..).zip(nodes) {
             let address = NodeAddress::parse(&node.url).map_err(Failure::local)?;
-            let is_ip = address.host().parse::<std::net::IpAddr>().is_ok();
-            let check = if is_ip { String::new() } else { format!(" verifyhost {}", address.host()) };
+            let names = SiteNames::stored(&SetFolder::locate()?, &node.site)?.hosts;
+            let name = [&address].into_iter().chain(&names).map(NodeAddress::host).find(|host| host.parse::<IpAddr>().is_err());
+            let check = name.map(|name| format!(" verifyhost {name}")).unwrap_or_default();
             let line = line.replace("first.example.com:8200 verifyhost first.example.com", "{address}");
             lines.push(line.replace("first", &format!("node-{number}")).replace("{address}", &format!("{address}{check}")));
         }

@@ -2,11 +2,10 @@
 //!
 //! The primary stores the invitation of a new site. An existing site stores the one for its further nodes.
 
-use std::collections::BTreeSet;
-
 use serde_json::{Map, Value, json};
 
 use super::live_sites::{LiveSite, LiveSites};
+use super::names::SiteNames;
 use super::texts;
 use crate::call::ApiCall;
 use crate::client::Client;
@@ -24,6 +23,7 @@ pub(super) struct Draft {
     /// Verifies servers with the authority that the invitation pins, which proves that the folder belongs to their set.
     pub client: Client,
     nodes: Vec<NodeAddress>,
+    names: SiteNames,
     adds_nodes: bool,
     folder: SetFolder,
     root: Option<Authority>,
@@ -41,7 +41,7 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
         let (primary_id, primary) = sites.primary()?;
         if primary_id == site || primary.member(site).is_some() {
             return Err(Failure::remote(format!(
-                "The name {site:?} is taken by a site of this set. Use -add for more nodes of that site, or `site replace` if it is lost."
+                "The name {site:?} is taken by a site of this set. Use -add for more nodes of that site, or `site create -lost` if it is lost."
             )));
         }
         primary
@@ -87,8 +87,11 @@ impl Draft {
                 folder.path().display()
             )));
         }
+        let names = SiteNames::chosen(run, &folder, &site)?;
         if !run.is("own-certificates") {
-            check_hosts(run, &nodes, folder.nodes()?.iter().filter(|listed| is_other(listed)))?;
+            names.check_overlap(run, &folder, &nodes, &Vec::from_iter(folder.nodes()?.into_iter().filter(is_other)))?;
+        } else if run.parsed.has("names") {
+            return Err(Failure::local("-names and -own-certificates exclude each other: put the names into your certificates"));
         }
         let client = run.client()?;
         let mut connection = client.connection().clone();
@@ -107,7 +110,7 @@ impl Draft {
         };
         connection.ca_cert_text.clone_from(&ca_pem);
         let client = Client::new(connection, client.token().cloned(), run.explain(), &run.program);
-        Ok(Self { site, client, nodes, adds_nodes, folder, root, ca_pem })
+        Ok(Self { site, client, nodes, names, adds_nodes, folder, root, ca_pem })
     }
 
     pub(super) fn urls(&self) -> Vec<String> {
@@ -123,7 +126,7 @@ impl Draft {
             request["ttl"] = ttl.0.into();
         }
         if let Some(root) = &self.root {
-            let intermediate = root.generate_intermediate(site, &self.nodes, SystemClock.now())?;
+            let intermediate = self.names.issuer(root).generate_intermediate(site, &self.nodes, SystemClock.now())?;
             request["certificate"] = intermediate.certificate().into();
             request["private_key"] = intermediate.key().expose().as_str().into();
         }
@@ -132,6 +135,7 @@ impl Draft {
         if run.is("dry-run") {
             return Ok(self.show_dry_run(run));
         }
+        self.names.store(&self.folder)?;
         let listed = Vec::from_iter(urls.iter().map(|url| ListedNode { url: url.clone(), site: site.clone() }));
         self.folder.update_nodes(|node| node.site == *site && (!self.adds_nodes || abandoned.contains(&node.url)), &listed)?;
 
@@ -176,30 +180,6 @@ impl Draft {
         }
         Ending::Complete
     }
-}
-
-/// The authority of a site is valid for all ports of its hosts, and for all names below them.
-pub(super) fn check_hosts<'a>(
-    run: &Invocation,
-    nodes: &[NodeAddress],
-    others: impl Iterator<Item = &'a ListedNode>,
-) -> Result<(), Failure> {
-    let mut shared_hosts = BTreeSet::new();
-    for (other, site) in others.filter_map(|listed| Some((NodeAddress::parse(&listed.url).ok()?, &listed.site))) {
-        if let Some(node) = nodes.iter().find(|node| node.is_above(&other) || other.is_above(node)) {
-            return Err(Failure::local(format!(
-                "One of {} and {}, a node of {site:?}, is a name below the other, so one site could impersonate the other. Choose \
-                 another name.",
-                node.host(),
-                other.host()
-            )));
-        }
-        shared_hosts.extend(nodes.iter().map(NodeAddress::host).filter(|host| *host == other.host()));
-    }
-    for host in shared_hosts {
-        run.warn(&format!("WARNING! Another site has a node at {host} too. If one of them is stolen, it can impersonate the other."));
-    }
-    Ok(())
 }
 
 pub(super) fn invitation_path(site: &str) -> String {

@@ -6,6 +6,7 @@ mod create;
 mod description;
 mod invite;
 mod live_sites;
+pub mod names;
 mod protect;
 mod remove;
 mod renew;
@@ -35,6 +36,8 @@ pub const COMMANDS: &[Command] = &[
         examples: &[
             "site create -new -admin=admin eu 10.0.1.1 10.0.1.2 10.0.1.3",
             "site create us 10.0.2.1 10.0.2.2 10.0.2.3",
+            "site create -names=ap.example.com ap 10.0.3.1 10.0.3.2 10.0.3.3",
+            "site create -lost=eu eu 10.0.1.4 10.0.1.5 10.0.1.6",
             "site create -restore=set.snap eu 10.0.1.1 10.0.1.2 10.0.1.3",
         ],
         flags: create::FLAGS,
@@ -46,7 +49,13 @@ pub const COMMANDS: &[Command] = &[
         summary: "Print an invitation for the nodes of a site",
         arguments: "SITE ADDRESS...",
         examples: &["site invite us us1.example.com us2.example.com us3.example.com", "site invite -add eu 10.0.1.2 10.0.1.3"],
-        flags: &[Flag::switch("add", "Add the nodes to an existing site. Your token must be valid there."), TTL, OWN_CERTIFICATES, DRY_RUN],
+        flags: &[
+            Flag::switch("add", "Add the nodes to an existing site. Your token must be valid there."),
+            TTL,
+            names::FLAG,
+            OWN_CERTIFICATES,
+            DRY_RUN,
+        ],
         prints: OutputKind::Format,
         run: invite::run,
     },
@@ -130,6 +139,8 @@ pub const COMMANDS: &[Command] = &[
         flags: &[
             Flag::switch("all", "Install one on each such node through ssh. Otherwise, print the successor of the certificate in FILE."),
             create::EXEC,
+            create::DRY_RUN,
+            create::FORMAT,
         ],
         prints: OutputKind::Log,
         run: renew::run,

@@ -9,6 +9,7 @@ use super::description::{self, CONFIG};
 use super::live_sites::{LiveSite, LiveSites};
 use super::{items, texts};
 use crate::call::ApiCall;
+use crate::commands::replication::loss_line;
 use crate::failure::{Ending, Failure, Outcome};
 use crate::input;
 use crate::invocation::Invocation;
@@ -69,6 +70,7 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
     // The first warning of a dry run only announces it.
     let warnings = Vec::from_iter(texts(&settings["warnings"]).into_iter().skip(usize::from(is_dry_run)));
     let is_ready = failover["ready"] == true;
+    let members = items(&topology["members"]);
     if run.is_structured() {
         run.print_structured(&json!({
             "dry_run": is_dry_run,
@@ -76,6 +78,7 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
             "retention": retention.0,
             "round_trip_ms": round_trips,
             "auto_failover": failover,
+            "local_data": Value::from_iter(members.iter().map(|member| (go_text(&member["id"]), member["local_data"].clone()))),
             "warnings": warnings,
         }));
     } else {
@@ -84,9 +87,12 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
         if is_dry_run {
             run.print("\nNothing was changed: this was a dry run.");
         } else if is_ready {
-            run.print(
-                "\nSuccess! The set survives the loss of any one site. Tokens and leases from before stay at their site: log in again.",
-            );
+            run.print("\nSuccess! The set survives the loss of any one site.");
+        }
+        let has_any = |member: &&Value| ["tokens", "leases"].iter().any(|name| member["local_data"][name].as_u64() > Some(0));
+        let losses = Vec::from_iter(members.iter().filter(has_any).filter_map(Value::as_object).filter_map(loss_line));
+        if !losses.is_empty() {
+            run.print(&format!("Earlier tokens and leases stay at their site, until their clients log in again.\n{}", losses.join("\n")));
         }
     }
     let left = || format!("The settings are stored, but automatic failover is not ready: {}", go_text(&failover["reason"]));

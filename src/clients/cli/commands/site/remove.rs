@@ -44,7 +44,7 @@ pub(super) fn remove(run: &mut Invocation) -> Outcome {
     let folder = SetFolder::locate()?;
     let removal = Removal::plan(&sites, &folder, id, run.is("force"))?;
     if let Some(warning) = removal.warnings.iter().find(|warning| warning.contains(TOO_FEW_VOTERS)) {
-        return Err(Failure::remote(format!("Nothing was changed. Without {id:?}: {warning}\nFor a lost site, use `site replace`.")));
+        return Err(Failure::remote(format!("Nothing was changed. Without {id:?}: {warning}\nFor a lost site, use `site create -lost`.")));
     }
     removal.warnings.iter().for_each(|warning| run.warn(&format!("WARNING! {warning}")));
     if !is_dry_run {

@@ -3,6 +3,7 @@
 //! The host comes from the operator, and only the public key from the node's file: a node must not get a certificate for another one.
 
 use super::create::repair::renew_all;
+use super::names::SiteNames;
 use crate::failure::{Ending, Failure, Outcome};
 use crate::input;
 use crate::invocation::Invocation;
@@ -15,8 +16,8 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
         return run.expect_args(0, 0).and_then(|()| renew_all(run));
     }
     run.expect_args(2, 2)?;
-    if run.parsed.has("exec") {
-        return Err(Failure::local("-exec requires -all"));
+    if let Some(flag) = ["exec", "dry-run", "format"].iter().find(|flag| run.parsed.has(flag)) {
+        return Err(Failure::local(format!("-{flag} requires -all")));
     }
     let address = NodeAddress::parse(run.arg(0)).map_err(Failure::local)?;
     let folder = SetFolder::locate()?;
@@ -33,5 +34,6 @@ pub(super) fn issue(folder: &SetFolder, address: &NodeAddress, former: &NodeCert
     if former.host != address.host() {
         return Err(Failure::local(format!("the certificate is for {:?}, not for {:?}", former.host, address.host())));
     }
-    Ok(root.issue(address.host(), &former.public_key, SystemClock.now())?)
+    let site = folder.nodes()?.into_iter().find(|node| node.url == address.api_url()).map(|node| node.site).unwrap_or_default();
+    Ok(SiteNames::stored(folder, &site)?.issuer(&root).issue(address.host(), &former.public_key, SystemClock.now())?)
 }

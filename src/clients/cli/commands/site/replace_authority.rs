@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use super::live_sites::{LiveSite, LiveSites};
+use super::names::SiteNames;
 use super::{items, texts};
 use crate::call::ApiCall;
 use crate::client::Client;
@@ -151,6 +152,7 @@ impl Site<'_> {
             return Ok(());
         }
         let next = stored.map_or_else(|| Authority::generate_root(SystemClock.now()), Ok)?;
+        let root = SiteNames::stored(&SetFolder::locate()?, self.id)?.issuer(root);
         let mut bundle = next.certificate().to_owned();
         for nodes in self.nodes.chunks(INVITED_NODES_MAX) {
             let (authority, certificate) = root.generate_cross_signed(&next, self.id, nodes, SystemClock.now())?;

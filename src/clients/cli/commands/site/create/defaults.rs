@@ -33,7 +33,9 @@ pub(super) fn apply(run: &Invocation, set: &Set, disk_free_bytes: u64) -> Result
         "local_max_space": disk_free_bytes / 4,
     });
     set.write("sys/storage/raft/snapshot-auto/set-config/local", &backups)?;
-    set.write(CONFIG, &json!({ "intended_features": Description::FEATURES, "outage_unheard": "refuse" }))
+    // The operator's own folder is declared to outlive the machines.
+    let features = Description::FEATURES.into_iter().filter(|feature| *feature != "offsite-backups" || !run.parsed.has("backup-folder"));
+    set.write(CONFIG, &json!({ "intended_features": Vec::from_iter(features), "outage_unheard": "refuse" }))
 }
 
 /// Raises the protection of a set that has got another site. Returns a sentence about the result.

@@ -6,6 +6,7 @@
 pub(super) mod configure;
 mod defaults;
 mod key_folder;
+mod lost;
 pub(super) mod nodes;
 mod programs;
 pub(super) mod repair;
@@ -20,6 +21,7 @@ use crate::args::Flag;
 use crate::commands::setup::steps::{Grant, Keys, MachineState};
 use crate::commands::setup::{Stage, admin_name, key_counts};
 use crate::commands::site::description::{self, CONFIG};
+use crate::commands::site::names::{self, SiteNames};
 use crate::commands::version_text;
 use crate::failure::{Ending, Failure, Outcome};
 use crate::files::{self, read_if_present};
@@ -38,11 +40,12 @@ const FIRST_SITE_FLAGS: [&str; 3] = ["admin", "audit-file", "backup-folder"];
 const KEYS: Flag = Flag::text("keys", "Folder for the keys, which -new creates. Default: the folder of the set, with -keys appended.");
 pub(super) const EXEC: Flag =
     Flag::text("exec", "Shell command that runs coffer as root on the machine {host} or {address}. Default: ssh {host} sudo coffer.");
-const DRY_RUN: Flag = Flag::switch("dry-run", "Check the machines, and change nothing.");
-const FORMAT: Flag = Flag::text("format", "Output format: table, json or yaml. VAULT_FORMAT; default table.");
+pub(super) const DRY_RUN: Flag = Flag::switch("dry-run", "Check the machines, and change nothing.");
+pub(super) const FORMAT: Flag = Flag::text("format", "Output format: table, json or yaml. VAULT_FORMAT; default table.");
 
 pub(super) const FLAGS: &[Flag] = &[
     Flag::switch("new", "Begin a new set with this site."),
+    Flag::text("lost", "Sites whose machines are stopped for good, with commas between them. They are removed first. May name this site."),
     Flag::text("restore", "Snapshot from which this site begins the set again, after the loss of all sites."),
     Flag::text(
         "admin",
@@ -51,8 +54,12 @@ pub(super) const FLAGS: &[Flag] = &[
     Flag::number("key-shares", "With -new: number of unseal keys, or of recovery keys. Default: 5."),
     Flag::number("key-threshold", "With -new: number of keys that unseal. Default: 3."),
     Flag::text("audit-file", "With -new or -restore: audit log on each machine. Default: /var/log/coffer/audit.log."),
-    Flag::text("backup-folder", "With -new or -restore: folder for snapshots on each machine. Default: /var/lib/coffer-backups."),
+    Flag::text(
+        "backup-folder",
+        "With -new or -restore: folder for snapshots that outlives the machines, such as a network share. Default: /var/lib/coffer-backups on each machine.",
+    ),
     KEYS,
+    names::FLAG,
     Flag::text("include", "File whose text all nodes of the site add to their configuration, such as a seal stanza."),
     Flag::text(
         "durability",
@@ -67,6 +74,7 @@ struct Creation<'a> {
     run: &'a Invocation,
     site: &'a str,
     nodes: Vec<NodeAddress>,
+    names: SiteNames,
     machines: Machines,
     folder: SetFolder,
     keys: KeyFolder,
@@ -85,6 +93,7 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
         "Nothing was changed: this was a dry run. All machines are ready.".to_owned()
     } else {
         config.map_or(Ok(()), |text| creation.folder.store_site_config(site, &text))?;
+        creation.install_names(&states)?;
         let created = match run.text("restore") {
             Some(file) => creation.restore(file, &states),
             None if run.is("new") => creation.begin_set(&states),
@@ -117,6 +126,9 @@ impl<'a> Creation<'a> {
         if run.text("durability").is_some_and(|level| !["async", "sync"].contains(&level) || is_first) {
             return Err(Failure::local("-durability must be async or sync, and applies only to a further site"));
         }
+        if run.parsed.has("lost") && is_first {
+            return Err(Failure::local("-lost applies only to a set that still has a site, without -new and -restore"));
+        }
         let machines = Machines::from_flag(run)?;
         let nodes = addresses.iter().map(|text| NodeAddress::parse(text)).collect::<Result<Vec<_>, _>>().map_err(Failure::local)?;
         if let Some((_, twice)) = nodes.iter().enumerate().find(|(at, node)| nodes[..*at].contains(node)) {
@@ -125,7 +137,8 @@ impl<'a> Creation<'a> {
         let folder = SetFolder::locate()?;
         let keys = run.text("keys").map_or_else(|| beside(&folder, "keys"), PathBuf::from);
         let keys = KeyFolder(std::path::absolute(keys).map_err(|error| Failure::local(format!("-keys: {error}")))?);
-        Ok(Self { run, site, nodes, machines, folder, keys, entered_shares: OnceCell::new() })
+        let names = SiteNames::chosen(run, &folder, site)?;
+        Ok(Self { run, site, nodes, names, machines, folder, keys, entered_shares: OnceCell::new() })
     }
 
     /// Returns the state of each machine, or names all that are not ready.
@@ -152,9 +165,15 @@ impl<'a> Creation<'a> {
             true if self.keys.0.exists() && !has_cluster => {
                 format!("{} may have the keys of another set: choose -keys", self.keys.0.display())
             }
-            _ => return Ok(states),
+            _ => return self.check_names(&listed).and_then(|()| self.check_lost(&states)).map(|()| states),
         };
         Err(Failure::local(reason))
+    }
+
+    /// An invitation repeats this check for its nodes, so it runs only if names may change without one.
+    fn check_names(&self, listed: &[ListedNode]) -> Result<(), Failure> {
+        let others = Vec::from_iter(listed.iter().filter(|node| node.site != self.site).cloned());
+        if self.run.parsed.has("names") { self.names.check_overlap(self.run, &self.folder, &[], &others) } else { Ok(()) }
     }
 
     fn check_machine(&self, node: &NodeAddress) -> Result<MachineState, Failure> {
@@ -230,7 +249,7 @@ impl<'a> Creation<'a> {
         let root = self.folder.authority()?.map_or_else(|| Authority::generate_root(now), Ok)?;
         self.folder.store_authority(root.certificate(), Some(root.key()))?;
         self.folder.update_nodes(|_| false, &[ListedNode { url: first.api_url(), site: self.site.to_owned() }])?;
-        let authority = root.generate_intermediate(self.site, std::slice::from_ref(first), now)?;
+        let authority = self.names.issuer(&root).generate_intermediate(self.site, std::slice::from_ref(first), now)?;
         let grant = Grant {
             ca_pem: root.certificate().to_owned(),
             certificate: authority.certificate().to_owned(),
@@ -245,7 +264,8 @@ impl<'a> Creation<'a> {
     }
 
     fn root_authority(&self) -> Result<Authority, Failure> {
-        self.folder.authority()?.ok_or_else(|| Failure::local(format!("{} lacks ca.crt or ca.key", self.folder.path().display())))
+        let missing = || Failure::local(format!("{} lacks ca.crt or ca.key", self.folder.path().display()));
+        Ok(self.names.issuer(&self.folder.authority()?.ok_or_else(missing)?))
     }
 
     /// Gives the cluster of `node` an authority with which that node renews its certificate.
@@ -256,16 +276,33 @@ impl<'a> Creation<'a> {
         set.run(&["write", &format!("-address={}", node.api_url()), "sys/sites/authority", "-"], Some(&request.to_string())).map(drop)
     }
 
+    /// Stores the names of the site. If it runs, its nodes get them first, so that a repeated command still finds the difference.
+    fn install_names(&self, states: &[MachineState]) -> Result<(), Failure> {
+        if states[0].stage == Some(Stage::Done) && SiteNames::stored(&self.folder, self.site)?.hosts != self.names.hosts {
+            for url in self.folder.urls_of(self.site)? {
+                let node = NodeAddress::parse(&url).map_err(Failure::local)?;
+                self.store_authority(&Set { token: None }, &node)?;
+                repair::retry(|| self.has_names(&node))?;
+            }
+        }
+        self.names.store(&self.folder)
+    }
+
     fn add_site(&self, states: &[MachineState]) -> Result<String, Failure> {
         let set = Set { token: None };
+        self.remove_lost(states, &[])?;
         self.join(&set, &self.nodes, states, states[0].stage == Some(Stage::Done))?;
         self.describe(&set)?;
         defaults::protect(self.run, &set, self.keys.read(PASSWORD)?).map(str::to_owned)
     }
 
+    fn invitation_file(&self) -> PathBuf {
+        beside(&self.folder, &format!("{}.invitation", self.site))
+    }
+
     /// Lets `nodes` join, and unseals them. The invitation is kept until then, because a new site accepts no token for another one.
     fn join(&self, set: &Set, nodes: &[NodeAddress], states: &[MachineState], has_site: bool) -> Result<(), Failure> {
-        let file = beside(&self.folder, &format!("{}.invitation", self.site));
+        let file = self.invitation_file();
         let is_valid = |text: &String| {
             let expires = Invitation::decode(text).ok().and_then(|invitation| Timestamp::parse_rfc3339(&invitation.expire_time));
             expires.is_some_and(|expires| expires > SystemClock.now())
@@ -301,6 +338,14 @@ impl<'a> Creation<'a> {
         let nodes = Vec::from_iter(nodes.iter().map(|node| format!("-node={}", node.api_url())));
         let args = Vec::from_iter(["operator", "unseal", "-all"].into_iter().chain(nodes.iter().map(String::as_str)));
         set.run(&args, Some(shares.expose().as_str()).filter(|shares| !shares.is_empty())).map(drop)
+    }
+}
+
+fn show_result(run: &Invocation, site: &str, result: &str) {
+    if run.is_structured() {
+        run.print_structured(&json!({ "site": site, "dry_run": run.is("dry-run"), "result": result }));
+    } else {
+        run.print(result);
     }
 }
 

@@ -3,11 +3,10 @@
 use serde_json::{Value, json};
 
 use super::programs::{Set, parse};
-use super::{Creation, DRY_RUN, EXEC, FORMAT, KEYS};
+use super::{Creation, DRY_RUN, EXEC, FORMAT, KEYS, show_result};
 use crate::command::{Command, OutputKind};
 use crate::commands::setup::steps::{Grant, Move};
 use crate::commands::site::description::{self, CONFIG};
-use crate::commands::site::invite::check_hosts;
 use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
 use crate::set_folder::{ListedNode, SetFolder};
@@ -92,7 +91,7 @@ fn move_node(run: &mut Invocation) -> Outcome {
     if [&old, new].iter().all(|address| listed.iter().any(|node| node.url == address.api_url())) {
         return Err(Failure::local(format!("{new} is the address of a listed node")));
     }
-    check_hosts(run, &creation.nodes, listed.iter().filter(|node| node.site != site))?;
+    creation.names.check_overlap(run, folder, &creation.nodes, &Vec::from_iter(listed.into_iter().filter(|node| node.site != site)))?;
     let root = creation.root_authority()?;
     creation.check_release(new)?;
     if folder.urls_of(&site)?.len() > 1 && accepts_connections(&old.api_url()) {
@@ -132,11 +131,7 @@ fn finish(run: &Invocation, site: &str, result: &str) -> Outcome {
         return Ok(Ending::Partial(format!("{result}\n{}\n{left}", failure.text)));
     }
     let result = if run.is("dry-run") { "Nothing was changed: this was a dry run.".to_owned() } else { format!("Success! {result}") };
-    if run.is_structured() {
-        run.print_structured(&json!({ "site": site, "dry_run": run.is("dry-run"), "result": result }));
-    } else {
-        run.print(&result);
-    }
+    show_result(run, site, &result);
     Ok(Ending::Complete)
 }
 

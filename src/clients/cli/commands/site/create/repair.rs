@@ -5,10 +5,12 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use super::programs::Set;
-use super::{Creation, EXEC, FORMAT, KEYS};
+use super::{Creation, DRY_RUN, EXEC, FORMAT, KEYS, show_result};
+use crate::client::Client;
 use crate::command::{Command, OutputKind};
-use crate::commands::setup::server::{pinned_client, probe};
+use crate::commands::setup::server::probe;
 use crate::commands::site::renew::issue;
+use crate::config::Connection;
 use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
 use crate::set_folder::{self, SetFolder};
@@ -25,7 +27,7 @@ pub const ROOT_TOKEN: Command = Command {
     summary: "Generate a root token for a site through ssh, with the keys and without a token",
     arguments: "SITE",
     examples: &["site root-token eu"],
-    flags: &[KEYS, EXEC, FORMAT],
+    flags: &[KEYS, EXEC, DRY_RUN, FORMAT],
     prints: OutputKind::Log,
     run: root_token,
 };
@@ -35,7 +37,7 @@ pub const RESUME: Command = Command {
     summary: "Let a primary that reaches no site after an outage accept writes, through ssh, with the keys and without a token",
     arguments: "SITE",
     examples: &["site resume eu"],
-    flags: &[KEYS, EXEC],
+    flags: &[KEYS, EXEC, DRY_RUN, FORMAT],
     prints: OutputKind::Log,
     run: resume,
 };
@@ -43,17 +45,23 @@ pub const RESUME: Command = Command {
 fn resume(run: &mut Invocation) -> Outcome {
     run.expect_args(1, 1)?;
     let creation = Creation::new(run, run.arg(0), &set_folder::nodes(Some(run.arg(0)))?)?;
+    if run.is("dry-run") {
+        return creation.show_dry_run();
+    }
     let (root, at) = (Set { token: Some(creation.root_token(&creation.nodes)?) }, format!("-site={}", creation.site));
     let resumed = root.run(&["write", "-f", &at, "sys/replication/performance/primary/resume"], None);
     let revoked = root.run(&["token", "revoke", &at, "-self"], None);
     resumed.and(revoked)?;
-    run.print(&format!("Success! {:?} accepts shared writes.", creation.site));
+    show_result(run, creation.site, &format!("Success! {:?} accepts shared writes.", creation.site));
     Ok(Ending::Complete)
 }
 
 fn root_token(run: &mut Invocation) -> Outcome {
     run.expect_args(1, 1)?;
     let creation = Creation::new(run, run.arg(0), &set_folder::nodes(Some(run.arg(0)))?)?;
+    if run.is("dry-run") {
+        return creation.show_dry_run();
+    }
     let token = creation.root_token(&creation.nodes)?;
     run.stdout.expect_one_time_secret();
     if run.is_structured() {
@@ -68,7 +76,7 @@ fn root_token(run: &mut Invocation) -> Outcome {
 /// Renews the certificates that have expired. Nodes renew the others themselves, with an authority that a removal of their site voids.
 pub fn renew_all(run: &Invocation) -> Outcome {
     set_folder::nodes(None)?;
-    let (folder, mut failures) = (SetFolder::locate()?, Vec::new());
+    let (folder, mut results, mut failures) = (SetFolder::locate()?, Vec::new(), Vec::new());
     for listed in folder.nodes()? {
         let renew = || {
             let creation = Creation::new(run, &listed.site, std::slice::from_ref(&listed.url))?;
@@ -77,18 +85,26 @@ pub fn renew_all(run: &Invocation) -> Outcome {
             if former.not_after > SystemClock.now() {
                 return Ok("still valid");
             }
-            creation.step(node, "renew", &[], &issue(&folder, node, &former)?)?;
+            let renewed = issue(&folder, node, &former)?;
+            if run.is("dry-run") {
+                return Ok("would be renewed");
+            }
+            creation.step(node, "renew", &[], &renewed)?;
             retry(|| creation.seal_status(node)).map(|_| "renewed")
         };
         match renew() {
+            Ok(result) if run.is_structured() => results.push(json!({ "node": listed.url, "result": result })),
             Ok(result) => run.print(&format!("{}: {result}", listed.url)),
             Err(failure) => failures.push(format!("{}: {}", listed.url, failure.text)),
         }
     }
+    if run.is_structured() {
+        run.print_structured(&json!({ "dry_run": run.is("dry-run"), "nodes": results }));
+    }
     if failures.is_empty() { Ok(Ending::Complete) } else { Err(Failure::remote(failures.join("\n"))) }
 }
 
-fn retry<T>(attempt: impl Fn() -> Result<T, Failure>) -> Result<T, Failure> {
+pub(super) fn retry<T>(attempt: impl Fn() -> Result<T, Failure>) -> Result<T, Failure> {
     let began = Instant::now();
     loop {
         match attempt() {
@@ -99,9 +115,22 @@ fn retry<T>(attempt: impl Fn() -> Result<T, Failure>) -> Result<T, Failure> {
 }
 
 impl Creation<'_> {
-    fn probe(&self, node: &NodeAddress, path: &str) -> Result<Value, Failure> {
+    fn connection(&self, node: &NodeAddress) -> Result<Connection, Failure> {
         let ca_pem = self.folder.ca_cert().map(|file| input::read_file(&file.to_string_lossy())).transpose().map_err(Failure::local)?;
-        probe(&pinned_client(&node.api_url(), ca_pem.as_deref())?, path).map_err(Failure::remote)
+        Ok(Connection::pinned(&node.api_url(), ca_pem.as_deref()))
+    }
+
+    fn probe(&self, node: &NodeAddress, path: &str) -> Result<Value, Failure> {
+        probe(&Client::at(self.connection(node)?)?, path).map_err(Failure::remote)
+    }
+
+    /// Checks that a client accepts the certificate of `node` for each name of the site.
+    pub(super) fn has_names(&self, node: &NodeAddress) -> Result<(), Failure> {
+        for name in &self.names.hosts {
+            let connection = Connection { server_name: Some(name.host().to_owned()), ..self.connection(node)? };
+            probe(&Client::at(connection)?, "sys/seal-status").map_err(Failure::remote)?;
+        }
+        Ok(())
     }
 
     pub(super) fn seal_status(&self, node: &NodeAddress) -> Result<Value, Failure> {
@@ -130,14 +159,28 @@ impl Creation<'_> {
         })
     }
 
-    /// Generates a root token at the active one of `nodes`.
-    pub(super) fn root_token(&self, nodes: &[NodeAddress]) -> Result<Secret<String>, Failure> {
+    fn active_of<'n>(&self, nodes: &'n [NodeAddress]) -> Result<&'n NodeAddress, Failure> {
         let url = self.await_active(nodes)?;
         let unlisted = || Failure::remote(format!("The active node of {:?} is not in the list of nodes: {url:?}", self.site));
-        let active = nodes.iter().find(|node| node.api_url() == url).ok_or_else(unlisted)?;
+        nodes.iter().find(|node| node.api_url() == url).ok_or_else(unlisted)
+    }
+
+    /// Generates a root token at the active one of `nodes`.
+    pub(super) fn root_token(&self, nodes: &[NodeAddress]) -> Result<Secret<String>, Failure> {
+        let active = self.active_of(nodes)?;
         let shares = self.ask_for_shares(active)?;
         self.run.warn(&format!("Generating a root token at {active}"));
         let token = self.step(active, "root-token", &["-timeout=30s".to_owned()], shares.expose())?;
         Ok(Secret::new(token.expose().trim().to_owned()))
+    }
+
+    /// Checks what [`Self::root_token`] needs.
+    fn show_dry_run(&self) -> Outcome {
+        let active = self.active_of(&self.nodes)?;
+        self.check_machine(active)?;
+        let (stored, needed) = (self.keys.shares()?.expose().lines().count(), &self.seal_status(active)?["t"]);
+        let result = format!("Nothing was changed: this was a dry run. {active} is ready. Keys needed: {needed}. In the folder: {stored}.");
+        show_result(self.run, self.site, &result);
+        Ok(Ending::Complete)
     }
 }
