@@ -25,7 +25,7 @@ MAKEFLAGS += --no-print-directory
 
 ##@ Start here
 
-demo: setup ## Start three sites, run the guide's commands, and destroy the primary's site under writes (ARGS=--once stops them afterwards)
+demo: setup ## Show Vault's guide, create three sites, and destroy the primary's site under writes (ARGS=--once stops them afterwards)
 	@scripts/setup.sh --demo
 	@scripts/demo.sh $(ARGS)
 

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Starts three sites on loopback, runs the guide's commands, and destroys the primary's site under writes.
+# Shows Vault's guide to replication, creates three protected sites on loopback, and destroys the primary's site under writes.
 #
-#   scripts/demo.sh          keep the clusters running
-#   scripts/demo.sh --once   stop the clusters afterwards
-#   scripts/demo.sh --stop   stop the clusters of an earlier run
+#   scripts/demo.sh          keep the sites running
+#   scripts/demo.sh --once   stop the sites afterwards
+#   scripts/demo.sh --stop   stop the sites of an earlier run
 #
 # Outside a checkout, such as in a package, the script uses the installed binary. Set COFFER to use another one.
 set -euo pipefail
@@ -13,344 +13,282 @@ cd "$(dirname "$0")/.."
 
 # The same folder as in the Makefile, to reuse its builds.
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-${XDG_CACHE_HOME:-$HOME/.cache}/coffer/target}
-target=$CARGO_TARGET_DIR
-coffer=${COFFER:-$target/debug/coffer}
-home=${COFFER_DEMO_HOME:-${XDG_CACHE_HOME:-$HOME/.cache}/coffer/demo}
-primary_ports=(8200 8210 8220)
-secondary_ports=(8300 8310 8320)
-third_port=8400
-proxy_port=8500
-redis_port=8679
-once=no
+export COFFER_DEMO_HOME=${COFFER_DEMO_HOME:-${XDG_CACHE_HOME:-$HOME/.cache}/coffer/demo}
+program=${COFFER:-$CARGO_TARGET_DIR/debug/coffer}
+home=$COFFER_DEMO_HOME
+eu=(127.0.1.1 127.0.1.2 127.0.1.3) us=(127.0.2.1 127.0.2.2 127.0.2.3) ap=(127.0.3.1)
+guide_eu=127.0.4.1 guide_us=127.0.5.1
+web=127.0.0.1:8300 proxy=127.0.0.1:8500 redis_port=8679
 
-bold=$(tput bold 2>/dev/null || true); plain=$(tput sgr0 2>/dev/null || true)
+bold=$(tput bold 2>/dev/null || true) plain=$(tput sgr0 2>/dev/null || true)
 title() { printf '\n%s== %s%s\n' "$bold" "$*" "$plain"; }
 die() { printf 'demo: %s\n' "$*" >&2; exit 1; }
-# `on` prints a command and runs it, `quiet` only runs it, `say` only prints it.
-say() { local cluster=$1; shift; printf '\n%s[%s]%s $ %s\n' "$bold" "$cluster" "$plain" "$*"; }
-on() { local port=$1 cluster=$2; shift 2; say "$cluster" "coffer $*"; VAULT_ADDR=http://127.0.0.1:$port "$coffer" "$@"; }
-quiet() { local port=$1; shift; VAULT_ADDR=http://127.0.0.1:$port "$coffer" "$@"; }
+# The demo has its own token file and folder of the set. `show` prints a command and runs it, `say` only prints it.
+coffer() { HOME=$home COFFER_SET=$home/set "$program" "$@"; }
+say() { printf '\n%s%s$%s %s\n' "$bold" "${prompt:-}" "$plain" "$*"; }
+show() { say "coffer $*"; coffer "$@"; }
 json_field() { grep -oE "\"$1\": *\"[^\"]+\"" | cut -d'"' -f4; }
+listens() { (: <>"/dev/tcp/${1%:*}/${1##*:}") 2>/dev/null; }
+fails() { if "$@"; then die "this should have failed: $*"; fi; }
 
-running_pids() { # skips PIDs that other programs have reused
-  local file pid
-  for file in "$home"/*/*.pid; do
-    [ -e "$file" ] || continue
-    pid=$(cat "$file")
-    if cat "/proc/$pid/cmdline" 2>/dev/null | tr '\0' ' ' | grep -qE "((server|proxy) -config=|redis-server --dir )$home/"; then echo "$pid"; fi
-  done
-}
-stop_all() {
-  local pids pid n
-  pids=$(running_pids)
-  [ -n "$pids" ] || return 0
-  # shellcheck disable=SC2086
-  kill $pids 2>/dev/null || true
-  for pid in $pids; do
-    for n in $(seq 100); do kill -0 "$pid" 2>/dev/null || break; sleep 0.1; done
-    kill -9 "$pid" 2>/dev/null || true
+wait_for() { # seconds, what, command...
+  local deadline=$((SECONDS + $1)) what=$2 log
+  shift 2
+  until "$@" >/dev/null 2>&1; do
+    if [ $SECONDS -ge $deadline ]; then
+      for log in "$home"/*/*.log; do echo "--- $log"; tail -n 12 "$log"; done >&2
+      die "waited in vain for $what; the logs are in $home"
+    fi
+    sleep 0.1
   done
 }
 
+running_pids() { # folders of machines. Skips PIDs that other programs have reused.
+  local folder pid
+  for folder in "$@"; do
+    pid=$(cat "$folder/pid" 2>/dev/null) || continue
+    if grep -qaF "$folder" "/proc/$pid/cmdline" 2>/dev/null; then echo "$pid"; fi
+  done
+}
+has_stopped() { [ -z "$(running_pids "$@")" ]; }
+stop() {
+  running_pids "$@" | xargs -r kill -9 2>/dev/null || true
+  wait_for 20 "the servers to stop" has_stopped "$@"
+}
+spawn() { # machine, command...
+  mkdir -p "$home/$1"
+  "${@:2}" </dev/null >>"$home/$1/output.log" 2>&1 &
+  echo $! >"$home/$1/pid"
+  disown
+}
+restart() { # host
+  local files=("$home/$1"/*.hcl)
+  stop "$home/$1"
+  spawn "$1" "$program" server "${files[@]/#/-config=}"
+  wait_for 20 "$1 to listen" listens "$1:8200"
+}
+
+once=no
 case ${1:-} in
-  --stop) stop_all; echo "demo: stopped"; exit 0 ;;
+  --stop) stop "$home"/*; echo "demo: stopped"; exit 0 ;;
   --once) once=yes ;;
   '') ;;
+  # `site create` calls these two in place of ssh and systemd. A machine is a folder and an address on loopback.
+  --restart) restart "$2"; exit ;;
+  --on)
+    [ "$3" != setup ] || set -- "$@" -config="$home/$2/coffer.hcl" -data="$home/$2/data" -exec="\"\$DEMO\" --restart $2"
+    exec "$program" "${@:3}" ;;
   *) die "unknown argument $1; use --once, --stop, or none" ;;
 esac
 
 if [ -z "${COFFER:-}${COFFER_NO_BUILD:-}" ]; then title "Building"; scripts/build.sh; fi
-[ -x "$coffer" ] || die "no binary at $coffer"
-
-if [ -n "$(running_pids)" ]; then echo "demo: an earlier demo is still running; stopping it"; stop_all; fi
-for port in "${primary_ports[@]}" "${secondary_ports[@]}" "$third_port" "$proxy_port" "$redis_port"; do
-  for p in "$port" $((port + 1)); do
-    if (exec 3<>"/dev/tcp/127.0.0.1/$p") 2>/dev/null; then die "port $p is in use by another program; stop it and run this again"; fi
-  done
+[ -x "$program" ] || die "no binary at $program"
+if ! has_stopped "$home"/*; then echo "demo: an earlier demo is still running; stopping it"; stop "$home"/*; fi
+for address in $(printf '%s:8200\n' "${eu[@]}" "${us[@]}" "${ap[@]}" $guide_eu $guide_us | sed 'p; s/0$/1/') $web $proxy 127.0.0.1:$redis_port; do
+  ! listens "$address" || die "another program listens on $address; stop it and run this again"
 done
-rm -rf "$home"; mkdir -p "$home"
-[ "$once" = no ] || trap stop_all EXIT
-unset VAULT_TOKEN VAULT_ADDR VAULT_NAMESPACE VAULT_FORMAT COFFER_ADDR COFFER_TOKEN 2>/dev/null || true
+rm -rf "$home"
+mkdir -p "$home"
+[ $once = no ] || trap 'stop "$home"/*' EXIT
+unset {VAULT,COFFER}_{ADDR,AGENT_ADDR,CACERT,FORMAT,NAMESPACE,TOKEN}
+export DEMO=$self
 
-write_config() { # cluster, number, port, ports of its cluster
-  local cluster=$1 n=$2 port=$3; shift 3
-  mkdir -p "$home/$cluster/data$n"
-  {
-    printf 'cluster_name = "%s"\napi_addr = "http://127.0.0.1:%s"\ncluster_addr = "https://127.0.0.1:%s"\ndisable_mlock = true\nlog_level = "info"\n' \
-      "$cluster" "$port" $((port + 1))
-    printf 'listener "tcp" {\n  address = "127.0.0.1:%s"\n  cluster_address = "127.0.0.1:%s"\n  tls_disable = true\n}\n' "$port" $((port + 1))
-    printf 'storage "raft" {\n  path = "%s"\n  node_id = "%s-%s"\n' "$home/$cluster/data$n" "$cluster" "$n"
-    local other
-    for other in "$@"; do
-      [ "$other" = "$port" ] || printf '  retry_join {\n    leader_api_addr = "http://127.0.0.1:%s"\n  }\n' "$other"
-    done
-    printf '}\n'
-  } >"$home/$cluster/node$n.hcl"
-}
-start_node() { # cluster, number
-  "$coffer" server -config="$home/$1/node$2.hcl" >>"$home/$1/node$2.log" 2>&1 &
-  echo $! >"$home/$1/node$2.pid"
-  disown
-}
-wait_for() { # seconds, what, command...
-  local seconds=$1 what=$2 n; shift 2
-  for n in $(seq $((seconds * 10))); do
-    if "$@" >/dev/null 2>&1; then return 0; fi
-    [ $((n % 10)) -ne 0 ] || printf '.'
-    sleep 0.1
-  done
-  printf '\n'
-  for log in "$home"/*/*.log; do echo "--- $log"; tail -n 12 "$log"; done >&2
-  die "waited $seconds s for $what; the logs are in $home"
-}
-# Prints the status code of sys/health, or nothing without a response. Uses Coffer's client, so that curl isn't needed.
-health() {
-  local output
-  if output=$(VAULT_CLIENT_TIMEOUT=2 quiet "$1" read sys/health 2>&1); then echo 200; else sed -n 's/^Code: \([0-9]*\).*/\1/p' <<<"$output"; fi
-}
-responds() { [ -n "$(health "$1")" ]; }
-is_active() { [ "$(health "$1")" = 200 ]; }
-is_standby() { [ "$(health "$1")" = 429 ]; }
-serves() { is_active "$1" || is_standby "$1"; }
-active_of() { local port; for port in "$@"; do if is_active "$port"; then echo "$port"; return; fi; done; return 1; }
-other_of() { local down=$1 port; shift; for port in "$@"; do [ "$port" = "$down" ] || { echo "$port"; return; }; done; }
-number_of() { local target=$1 n=0 port; shift; for port in "$@"; do n=$((n + 1)); [ "$port" != "$target" ] || { echo $n; return; }; done; }
+# Part 1: Vault's guide, with two clusters of one node.
 
-# Sends a file's unseal keys to a node. Ignores errors, because the node may not have joined yet.
-unseal() { # port, keys file
-  local key
-  while read -r key; do quiet "$1" operator unseal "$key" >/dev/null 2>&1 || true; done <"$2"
+start_cluster() { # name, host. Prints the root token.
+  local keys
+  mkdir -p "$home/$2/data"
+  cat >"$home/$2/coffer.hcl" <<END
+cluster_name = "$1"
+api_addr     = "http://$2:8200"
+cluster_addr = "https://$2:8201"
+listener "tcp" {
+  address     = "$2:8200"
+  tls_disable = true
 }
-unseal_until_it_serves() {
-  local n
-  for n in $(seq 60); do
-    if serves "$1"; then return 0; fi
-    unseal "$1" "$2"; sleep 0.5
-  done
-  wait_for 1 "node at port $1 to serve" serves "$1"
+storage "raft" { path = "$home/$2/data" }
+END
+  restart "$2"
+  keys=$(coffer operator init -address="http://$2:8200" -key-shares=1 -key-threshold=1)
+  coffer operator unseal -address="http://$2:8200" "$(sed -n 's/^Unseal Key 1: //p' <<<"$keys")" >/dev/null
+  sed -n 's/^Initial Root Token: //p' <<<"$keys"
 }
-boot_cluster() { # cluster, ports...
-  local cluster=$1 n=0 port; shift
-  for port in "$@"; do n=$((n + 1)); write_config "$cluster" "$n" "$port" "$@"; start_node "$cluster" "$n"; done
-  for port in "$@"; do wait_for 20 "node at port $port to respond" responds "$port"; done
-  on "$1" "$cluster" operator init -key-shares=3 -key-threshold=2 -format=json >"$home/$cluster/init.json"
-  sed -n '/"unseal_keys_b64"/,/]/p' "$home/$cluster/init.json" | grep -oE '"[A-Za-z0-9+/=]{40,}"' | tr -d '"' | head -2 >"$home/$cluster/keys"
-  json_field root_token <"$home/$cluster/init.json" >"$home/$cluster/root"
-  [ -s "$home/$cluster/keys" ] && [ -s "$home/$cluster/root" ] || die "init returned no keys: $(cat "$home/$cluster/init.json")"
-  echo "created three unseal keys, two of which unseal a node, and a root token: stored in $home/$cluster"
-  for port in "$@"; do unseal_until_it_serves "$port" "$home/$cluster/keys"; done
-}
+at_eu() { prompt=eu VAULT_ADDR=http://$guide_eu:8200 VAULT_TOKEN=$eu_token "$@"; }
+at_us() { prompt=us VAULT_ADDR=http://$guide_us:8200 VAULT_TOKEN=$us_token "$@"; }
+streams() { [ "$(at_us coffer read -field=state sys/replication/performance/status)" = stream-wals ]; }
 
-title "Start the primary cluster: three nodes"
-boot_cluster primary "${primary_ports[@]}"
-P=${primary_ports[0]}
-export VAULT_TOKEN; VAULT_TOKEN=$(cat "$home/primary/root")
-on "$P" primary operator raft list-peers
-
-title "Start the second cluster: three nodes, not connected to the primary yet"
-VAULT_TOKEN=$(cat "$home/secondary/root" 2>/dev/null || true)
-boot_cluster secondary "${secondary_ports[@]}"
-S=${secondary_ports[0]}
-
-title "On the primary, create a policy, an auth method, a user and secrets"
-VAULT_TOKEN=$(cat "$home/primary/root")
-say primary "coffer policy write superuser - <<< 'path \"*\" { capabilities = [\"create\", \"read\", \"update\", \"delete\", \"list\", \"sudo\"] }'"
-quiet "$P" policy write superuser - <<< 'path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }'
-on "$P" primary auth enable userpass
-on "$P" primary write auth/userpass/users/tester password=changeme policies=superuser
-on "$P" primary secrets enable -path=secret kv-v2
-on "$P" primary kv put secret/app db=postgres://db1 pool=8
-on "$P" primary secrets enable -local -path=local-only kv
-on "$P" primary kv put local-only/note where=primary
+title "Vault's guide works unchanged. Start two clusters, and give the first one a user and secrets"
+eu_token=$(start_cluster eu $guide_eu) us_token=$(start_cluster us $guide_us)
+at_eu show policy write superuser - <<<'path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }'
+at_eu show auth enable userpass
+at_eu show write auth/userpass/users/tester password=changeme policies=superuser
+at_eu show secrets enable -path=secret kv-v2
+at_eu show kv put secret/app db=postgres://db1 pool=8
+at_eu show secrets enable -local -path=local-only kv
+at_eu show kv put local-only/note where=eu
 
 title "Enable replication: create an activation token on the primary, and activate the secondary with it"
-on "$P" primary write -f sys/replication/performance/primary/enable
-wait_for 30 "the primary to serve again" active_of "${primary_ports[@]}"
-say primary "coffer write -field=wrapping_token sys/replication/performance/primary/secondary-token id=eu-west"
-token=$(quiet "$P" write -field=wrapping_token sys/replication/performance/primary/secondary-token id=eu-west)
-echo "${token:0:48}…"
-VAULT_TOKEN=$(cat "$home/secondary/root")
-say secondary "coffer write sys/replication/performance/secondary/enable token=…"
-quiet "$S" write sys/replication/performance/secondary/enable token="$token"
-unset VAULT_TOKEN
-streams() { quiet "$S" read -field=state sys/replication/performance/status 2>/dev/null | grep -q stream-wals; }
-printf 'waiting for the initial copy '; wait_for 60 "the secondary to stream" streams; echo
-for port in "${secondary_ports[@]}"; do wait_for 60 "the secondary's node at port $port to unseal automatically" serves "$port"; done
-echo "all three nodes of the secondary serve requests: they unsealed automatically"
+at_eu show write -f sys/replication/performance/primary/enable
+at_eu say coffer write -field=wrapping_token sys/replication/performance/primary/secondary-token id=us
+activation=$(at_eu coffer write -field=wrapping_token sys/replication/performance/primary/secondary-token id=us)
+at_us say coffer write sys/replication/performance/secondary/enable token=…
+at_us coffer write sys/replication/performance/secondary/enable token="$activation"
+wait_for 60 "the secondary to stream" streams
+at_us show read sys/replication/performance/status
 
-title "Log in to the secondary as a user of the primary, and read a replicated secret"
-say secondary "coffer login -method=userpass username=tester password=…"
-tester=$(quiet "$S" login -token-only -no-store -method=userpass username=tester password=changeme)
-echo "a token of the secondary: ${tester:0:9}…"
-export VAULT_TOKEN=$tester
-on "$S" secondary kv get secret/app
+title "Log in at the secondary as a user of the primary. Read a secret there, and write one"
+at_us say coffer login -method=userpass username=tester password=changeme
+us_token=$(at_us coffer login -token-only -no-store -method=userpass username=tester password=changeme)
+at_us show kv get secret/app
+at_us show kv put secret/from-us written=there
+at_eu show kv get -field=written secret/from-us
+echo
 
-title "Write to the secondary: the primary stores the secret, and the secondary can read it when the command returns"
-on "$S" secondary kv put secret/from-secondary written=there
-on "$S" secondary kv get -field=written secret/from-secondary; echo
-root=$(cat "$home/primary/root")
-VAULT_TOKEN=$root on "$P" primary kv get -field=written secret/from-secondary; echo
+title "Local mounts and tokens are not replicated, so both commands fail"
+fails at_us show kv get local-only/note
+eu_token=$us_token fails at_eu show token lookup
+stop "$home/$guide_eu" "$home/$guide_us"
 
-title "Local mounts and tokens are not replicated"
-if on "$S" secondary kv get local-only/note; then die "the local mount was replicated"; fi
-echo "(expected: the secondary doesn't have the local mount)"
-if VAULT_TOKEN=$root on "$S" secondary token lookup; then die "the primary's token is valid on the secondary"; fi
-echo "(expected: the primary's root token is invalid on the secondary)"
-if VAULT_TOKEN=$tester on "$P" primary token lookup; then die "the secondary's token is valid on the primary"; fi
-echo "(expected: the secondary's token is invalid on the primary)"
+# Part 2: a protected set.
 
-title "Show the replication status and lag"
-on "$S" secondary read sys/replication/performance/status
-on "$S" secondary replication status
+create() {
+  say "coffer site create $*"
+  # shellcheck disable=SC2016 # the shell of -exec expands it
+  coffer site create -exec='"$DEMO" --on {host}' "${own_folders[@]}" "$@"
+  own_folders=()
+}
+unseal() { say "coffer operator unseal -all"; cat "$home"/set-keys/key-* | coffer operator unseal -all; }
+is_ready() { coffer health | grep -q 'any one site'; }
+crash() { # hosts
+  local pids
+  pids=$(running_pids "${@/#/$home/}" | xargs)
+  say "kill -9 $pids    # $*"
+  stop "${@/#/$home/}"
+}
+active_of() { coffer operator raft list-peers -site="$1" | awk '$3 == "leader" { print $1 }'; }
 
-is_replicated() { [ "$(quiet "$1" kv get -field=n secret/"$2" 2>/dev/null)" = "$3" ]; }
+title "With Coffer's own commands, three of them make a protected set with TLS, an audit log and backups"
+own_folders=(-audit-file="$home/audit.log" -backup-folder="$home/backups")
+mkdir "$home/${us[0]}"
+printf 'listener "tcp" {\n  address = "%s"\n  tls_disable = true\n}\n' $web >"$home/${us[0]}/web.hcl"
+create -new -admin=admin eu "${eu[@]}"
+create us "${us[@]}"
+create ap "${ap[@]}"
+show secrets enable -path=secret kv-v2
+show kv put -site=eu secret/app db=postgres://db1
+show kv get -site=ap -field=db secret/app
+echo
+wait_for 60 "the set to be healthy" is_ready
+show health
 
-title "Kill the primary's active node, then write: the write still reaches the secondary"
-active=$(active_of "${primary_ports[@]}"); n=$(number_of "$active" "${primary_ports[@]}")
-say primary "kill -9 $(cat "$home/primary/node$n.pid")   # the node at port $active"
-kill -9 "$(cat "$home/primary/node$n.pid")"
-P=$(other_of "$active" "${primary_ports[@]}")
-wait_for 30 "another node to become active" active_of "${primary_ports[@]}"
-VAULT_TOKEN=$root on "$P" primary kv put secret/after-kill n=1
-wait_for 30 "the write to reach the secondary" is_replicated "$S" after-kill 1
-on "$S" secondary kv get -field=n secret/after-kill; echo
-echo "restarting and unsealing the killed node"
-start_node primary "$n"; wait_for 20 "node $n to respond" responds "$active"; unseal_until_it_serves "$active" "$home/primary/keys"
+title "Kill the active nodes of two sites: standbys take over, and a write still reaches the secondary"
+crashed=("$(active_of eu)" "$(active_of us)")
+crash "${crashed[@]}"
+wait_for 60 "a write" coffer kv put secret/after-kill n=1
+show kv get -site=us -field=n secret/after-kill
+echo
+for host in "${crashed[@]}"; do restart "$host"; done
+unseal
+wait_for 60 "the set to be healthy" is_ready
 
-title "Kill the secondary's active node, then write: the write still reaches the secondary"
-active=$(active_of "${secondary_ports[@]}"); n=$(number_of "$active" "${secondary_ports[@]}")
-say secondary "kill -9 $(cat "$home/secondary/node$n.pid")   # the node at port $active"
-kill -9 "$(cat "$home/secondary/node$n.pid")"
-S=$(other_of "$active" "${secondary_ports[@]}")
-wait_for 30 "another node to become active" active_of "${secondary_ports[@]}"
-VAULT_TOKEN=$root on "$P" primary kv put secret/after-second-kill n=2
-wait_for 30 "the write to reach the secondary" is_replicated "$S" after-second-kill 2
-on "$S" secondary kv get -field=n secret/after-second-kill; echo
-echo "restarting the killed node, and unsealing it with the primary's keys"
-start_node secondary "$n"; wait_for 20 "node $n to respond" responds "$active"; unseal_until_it_serves "$active" "$home/primary/keys"
-VAULT_TOKEN=$tester on "$S" secondary operator raft list-peers
-
-title "Add a third site, and let the sites fail over by themselves without losing a write"
-boot_cluster third "$third_port"
-token=$(VAULT_TOKEN=$root quiet "$P" write -field=wrapping_token sys/replication/performance/primary/secondary-token id=ap-south)
-VAULT_TOKEN=$(cat "$home/third/root") quiet "$third_port" write sys/replication/performance/secondary/enable token="$token" >/dev/null 2>&1
-all_stream() { [ "$(quiet "$S" replication topology | grep -c ' streaming ')" = 2 ]; }
-is_ready() { all_stream && [[ $(quiet "$S" replication topology) = *'Automatic failover: ready'* ]]; }
-wait_for 60 "the third site to stream" all_stream
-home_site=$(quiet "$S" replication topology | sed -n 's/^Primary: //p')
-on "$S" secondary write sys/replication/config durability=sync-strict auto_failover=true portable=true
-wait_for 30 "the sites to agree" is_ready
-on "$S" secondary write sys/config/history retention=72h
-on "$S" secondary replication topology
-
-title "Start an application behind the proxy: it logs in at the primary, with a secret ID that is valid once"
-mkdir -p "$home/proxy"
-printf 'vault { address = "http://127.0.0.1:%s,http://127.0.0.1:%s,http://127.0.0.1:%s" }\n' "$P" "$S" "$third_port" | tee "$home/proxy/proxy.hcl"
-printf 'api_proxy {}\nlistener "tcp" {\n  address = "127.0.0.1:%s"\n  tls_disable = true\n}\n' "$proxy_port" >>"$home/proxy/proxy.hcl"
-"$coffer" proxy -config="$home/proxy/proxy.hcl" >"$home/proxy/proxy.log" 2>&1 &
-echo $! >"$home/proxy/proxy.pid"
-disown
-wait_for 20 "the proxy to respond" responds "$proxy_port"
-on "$S" secondary auth enable approle
-on "$S" secondary write auth/approle/role/app role_id=app secret_id_num_uses=1 token_policies=superuser token_ttl=1m
-secret_id=$(quiet "$S" write -f -field=secret_id auth/approle/role/app/secret-id)
-app_token=$(quiet "$proxy_port" write -field=token auth/approle/login role_id=app secret_id="$secret_id")
-redis_accepts() { [ "$(REDISCLI_AUTH=$2 redis-cli -p "$redis_port" --user "$1" ping 2>/dev/null)" = PONG ]; } # user, password
+title "Start an application behind the proxy: it logs in with a secret ID that is valid once"
+mkdir "$home/proxy"
+say "coffer site config proxy"
+coffer site config proxy | sed "s/127.0.0.1:8100/$proxy/" | tee "$home/proxy/proxy.hcl"
+spawn proxy env COFFER_SET="$home/proxy" "$program" proxy -config="$home/proxy/proxy.hcl"
+wait_for 20 "the proxy to listen" listens $proxy
+show auth enable approle
+show write auth/approle/role/app role_id=app secret_id_num_uses=1 token_policies=admin token_ttl=1m
+as_application() { VAULT_ADDR=http://$proxy VAULT_TOKEN=${app_token:-} coffer "$@"; }
+app_token=$(as_application write -field=token auth/approle/login role_id=app secret_id="$(coffer write -f -field=secret_id auth/approle/role/app/secret-id)")
+redis_accepts() { [ "$(REDISCLI_AUTH=$2 redis-cli -p $redis_port --user "$1" ping 2>/dev/null)" = PONG ]; } # user, password
 lease=
 if command -v redis-server >/dev/null; then
-  mkdir -p "$home/redis"
-  redis_password=$(quiet "$S" write -field=random_bytes sys/tools/random format=hex)
-  redis-server --dir "$home/redis" --bind 127.0.0.1 --port "$redis_port" --save '' --set-proc-title no - \
-    <<<"requirepass $redis_password" >"$home/redis/redis.log" 2>&1 &
-  echo $! >"$home/redis/redis.pid"
-  disown
+  redis_password=$(coffer write -field=random_bytes sys/tools/random format=hex)
+  mkdir "$home/redis"
+  echo "requirepass $redis_password" >"$home/redis/redis.conf"
+  spawn redis redis-server "$home/redis/redis.conf" --dir "$home/redis" --bind 127.0.0.1 --port $redis_port --save '' --set-proc-title no
   wait_for 20 "Redis to respond" redis_accepts default "$redis_password"
-  on "$S" secondary secrets enable database
-  printf %s "$redis_password" | on "$S" secondary write database/config/cache plugin_name=redis-database-plugin \
-    host=127.0.0.1 port="$redis_port" username=default password=- allowed_roles=app
-  on "$S" secondary write database/roles/app db_name=cache default_ttl=10m creation_statements=+ping
-  say application "coffer read database/creds/app"
-  credential=$(VAULT_TOKEN=$app_token quiet "$proxy_port" read -format=json database/creds/app)
+  show secrets enable database
+  printf %s "$redis_password" | show write database/config/cache plugin_name=redis-database-plugin \
+    host=127.0.0.1 port=$redis_port username=default password=- allowed_roles=app
+  show write database/roles/app db_name=cache default_ttl=10m creation_statements=+ping
+  prompt=application say "coffer read database/creds/app"
+  credential=$(as_application read -format=json database/creds/app)
   lease=$(json_field lease_id <<<"$credential")
   redis_login=("$(json_field username <<<"$credential")" "$(json_field password <<<"$credential")")
-  echo "the primary has created the Redis user ${redis_login[0]}, with a lease of ten minutes"
+  echo "eu has created the Redis user ${redis_login[0]}, with a lease of ten minutes"
 else
   echo "redis-server is not installed, so the application gets no database user"
 fi
-app_call() { if VAULT_TOKEN=$app_token quiet "$proxy_port" "$@" >/dev/null 2>>"$home/proxy/application.log"; then echo ok; else echo error; fi; }
-run_application() {
-  while [ ! -e "$home/stop-writing" ] && kill -0 $$; do
-    app_call kv get secret/app
-    app_call token renew
-    [ -z "$lease" ] || app_call lease renew "$lease"
-    sleep 0.2
-  done
-}
-run_application >"$home/application" &
+goes_on() { [ ! -e "$home/stop-writing" ] && kill -0 $$; }
+app_call() { if as_application "$@" >/dev/null 2>>"$home/proxy/application.log"; then echo ok; else echo error; fi; }
+while goes_on; do
+  app_call kv get secret/app
+  app_call token renew
+  [ -z "$lease" ] || app_call lease renew "$lease"
+  sleep 0.2
+done >"$home/application" &
 application=$!
 echo "the application reads a secret and renews its token${lease:+ and its lease}, again and again"
 
 title "Kill all nodes of the primary while the application runs and a client writes"
-: >"$home/acknowledged"
-write_until_stopped() {
-  local n
-  for n in $(seq 2000); do
-    [ ! -e "$home/stop-writing" ] && kill -0 $$ || return 0
-    if quiet "$S" kv put "secret/orders/$n" n="$n" >/dev/null 2>&1; then echo "$n" >>"$home/acknowledged"; fi
-  done
-}
-has_written() { [ "$(wc -l <"$home/acknowledged")" -ge "$1" ]; }
-write_until_stopped &
+for n in $(seq 2000); do
+  goes_on || break
+  if coffer kv put -site=us "secret/orders/$n" n="$n" >/dev/null 2>&1; then echo "$n"; fi
+done >"$home/acknowledged" &
 writer=$!
+has_written() { [ "$(wc -l <"$home/acknowledged")" -ge "$1" ]; }
 wait_for 60 "the first writes" has_written 20
-say primary "kill -9 $(cat "$home"/primary/*.pid | xargs)"
-cat "$home"/primary/*.pid | xargs kill -9
+crash "${eu[@]}"
 killed_at=$SECONDS before=$(wc -l <"$home/acknowledged")
-printf 'no operator steps in '; wait_for 60 "another site to take over" has_written $((before + 2))
-printf '\nwrites are acknowledged again after %s s\n' $((SECONDS - killed_at))
+wait_for 60 "another site to take over" has_written $((before + 2))
+echo "No operator has stepped in. Writes are acknowledged again after $((SECONDS - killed_at)) s."
 wait_for 60 "more writes" has_written $((before + 20))
-touch "$home/stop-writing"; wait "$writer" "$application"
+touch "$home/stop-writing"
+wait $writer $application
 found=0
 while read -r n; do
-  is_replicated "$S" "orders/$n" "$n" || die "the acknowledged write $n is lost"
+  [ "$(coffer kv get -site=us -field=n "secret/orders/$n")" = "$n" ] || die "the acknowledged write $n is lost"
   found=$((found + 1))
 done <"$home/acknowledged"
-echo; echo "$bold$(wc -l <"$home/acknowledged") writes were acknowledged, $before of them before the loss. $found were found.$plain"
 errors=$(grep -c error "$home/application" || true)
+echo "$bold$(wc -l <"$home/acknowledged") writes were acknowledged, $before of them before the loss. $found were found.$plain"
 echo "${bold}The application has sent $(wc -l <"$home/application") requests with one token, and got $errors errors.$plain"
 [ "$errors" = 0 ] || die "the application got errors: $(cat "$home/proxy/application.log")"
+fails show health
 
 if [ -n "$lease" ]; then
   title "The lease has outlived its site: another one has renewed it, and now deletes its Redis user"
-  on "$S" secondary lease lookup "$lease"
+  show lease lookup "$lease"
   redis_accepts "${redis_login[@]}" || die "the Redis user was deleted early"
-  on "$S" secondary lease revoke -sync "$lease"
-  if redis_accepts "${redis_login[@]}"; then die "the Redis user has outlived its lease"; fi
+  show lease revoke -sync "$lease"
+  fails redis_accepts "${redis_login[@]}"
   echo "Redis has accepted the user before the revocation, and rejects it now"
 fi
 
 title "Restart the lost site: it returns as a secondary. Then move the primary back"
-for n in 1 2 3; do start_node primary "$n"; done
-for port in "${primary_ports[@]}"; do wait_for 20 "node at port $port to respond" responds "$port"; unseal "$port" "$home/primary/keys"; done
+for host in "${eu[@]}"; do restart "$host"; done
+unseal
 wait_for 60 "the former primary to follow its successor" is_ready
-on "$S" secondary replication topology
+show replication topology
 # On a busy machine, the target may be too slow. Then nothing has changed.
-on "$S" secondary replication switchover -to="$home_site" || wait_for 3 "the switchover" quiet "$S" replication switchover -to="$home_site"
+show replication switchover -to=eu || wait_for 10 "the switchover" coffer replication switchover -to=eu
 
 title "Done"
-if [ "$once" = yes ]; then
+if [ $once = yes ]; then
   echo "stopping all sites"
-else
-  cat <<END
+  exit
+fi
+cat <<END
 All three sites are running. To look around:
 
-  export PATH=$(cd "$(dirname "$coffer")" && pwd):\$PATH
-  export VAULT_ADDR=http://127.0.0.1:$P VAULT_TOKEN=$root          # the primary
-  export VAULT_ADDR=http://127.0.0.1:$S VAULT_TOKEN=$tester   # the secondary
-  coffer status
+  export PATH=$(realpath "$(dirname "$program")"):\$PATH COFFER_SET=$home/set VAULT_TOKEN=$(cat "$home/.vault-token")
+  coffer health
+  coffer kv get -site=us secret/app
 
-Web interface: http://127.0.0.1:$S/ui/ (method Username, user tester, password changeme). The page Sites shows all three.
+For Vault's clients, add VAULT_ADDR=http://$web, a node of us. It also has the web interface, whose page Sites shows all three:
+http://$web/ui/ (method Username, user admin, password $(cat "$home/set-keys/admin-password")).
 
-Configuration, data, logs and keys are in $home. Stop them with: $self --stop
+Configuration, data, logs and keys are in $home. Stop the sites with: $self --stop
 END
-fi
