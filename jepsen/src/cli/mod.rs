@@ -10,6 +10,7 @@ mod damage;
 mod distance;
 mod edn;
 mod grid;
+mod network;
 mod operators;
 mod planted_bugs;
 mod probe;
@@ -49,6 +50,7 @@ enum Command {
     Distance(distance::Distance),
     Edn(edn::Edn),
     Grid(grid::Grid),
+    Network(network::Network),
     Operators(operators::Operators),
     Probe(probe::Probe),
     Report(report::Report),
@@ -75,6 +77,7 @@ pub fn main() -> ExitCode {
         Command::Distance(command) => command.run(),
         Command::Edn(command) => command.run(),
         Command::Grid(command) => command.run(),
+        Command::Network(command) => command.run(),
         Command::Operators(command) => command.run(),
         Command::Probe(command) => command.run(),
         Command::Report(command) => command.run(),

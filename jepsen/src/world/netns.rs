@@ -4,6 +4,8 @@
 //! (`link`), the connections between namespaces (`switch`).
 
 use std::fs::File;
+use std::os::fd::AsRawFd;
+use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
 
@@ -40,6 +42,11 @@ impl Namespace {
             work()
         };
         std::thread::scope(|scope| scope.spawn(inside).join().expect("work inside a namespace does not panic"))
+    }
+
+    /// Returns the path by which other processes enter the namespace while this one runs.
+    pub fn path(&self) -> PathBuf {
+        format!("/proc/{}/fd/{}", std::process::id(), self.file.as_raw_fd()).into()
     }
 
     /// Moves the calling thread into the namespace permanently.

@@ -133,7 +133,7 @@ fn the_successor_of_a_killed_primary_says_what_has_happened() {
     open(&browser, successor, "replication/sites");
     browser.sees("Former primary");
     let text = headline(&browser);
-    let expected = ["took over from first at", "No acknowledged write was lost.", "coffer site replace first"];
+    let expected = ["took over from first at", "No acknowledged write was lost.", "coffer site create -lost=first first"];
     assert!(expected.iter().all(|part| text.contains(part)), "{text}");
     assert!(!browser.text().contains("os error"), "{}", browser.text());
     browser.is_accessible();

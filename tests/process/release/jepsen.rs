@@ -119,6 +119,12 @@ fn one_wrong_clock_ends_no_token_and_no_lease() {
     run_protected("P1+S1+S1", "clock-jump@primary,clock-jump@secondary", |_| {});
 }
 
+mod ssh {
+    mod sudo {
+        mod manual;
+    }
+}
+
 mod haproxy {
     use super::jepsen;
 

@@ -61,7 +61,16 @@ mod minio {
         let temp = tempfile::tempdir().unwrap();
         let cluster = into_a_bucket(&storage, temp.path());
         let (node, root) = (cluster.active(), &cluster.root);
-        node.put_ok(&format!("{CONFIG}/s3"), root, &json!({ "aws_s3_bucket": BUCKET, "aws_secret_access_key": "another-secret" }));
+        node.put_ok(&format!("{CONFIG}/s3"), root, &json!({ "aws_s3_bucket": BUCKET }));
+        wait_until("snapshots work again", TIMEOUT, || status(node, root, "s3")["last_snapshot_error"] == "");
+        node.put_ok(&format!("{CONFIG}/s3"), root, &json!({ "interval": "24h" }));
+        wait_until("the loss of the newest snapshot is reported", 3 * TIMEOUT, || {
+            let url = status(node, root, "s3")["last_snapshot_url"].as_str().unwrap().to_owned();
+            storage.delete(url.strip_prefix(&format!("s3://{BUCKET}/")).unwrap());
+            std::thread::sleep(std::time::Duration::from_secs(1));
+            node.get("sys/health/report", root).unwrap().1.to_string().contains("its newest file is gone")
+        });
+        node.put_ok(&format!("{CONFIG}/s3"), root, &json!({ "interval": "2s", "aws_secret_access_key": "another-secret" }));
         wait_until("the invalid signature is reported", TIMEOUT, || {
             status(node, root, "s3")["last_snapshot_error"].as_str().is_some_and(|error| error.contains("403: SignatureDoesNotMatch"))
         });

@@ -5,6 +5,11 @@ mod certbot {
     mod acme;
 }
 mod database;
+mod go {
+    mod python {
+        mod certificates;
+    }
+}
 mod gpg {
     mod pgp;
 }
@@ -30,6 +35,7 @@ mod moto {
     mod mount_identity;
 }
 mod mount {
+    mod advice;
     mod failing_primary;
     mod heavy {
         mod full_disk;
@@ -49,6 +55,7 @@ mod portable {
     mod engines;
 }
 mod postgres {
+    mod advice;
     mod alone {
         mod portable {
             mod clients;

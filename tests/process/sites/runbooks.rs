@@ -35,7 +35,7 @@ fn two_sites() -> (tempfile::TempDir, Vec<Cluster>, String) {
         node.configure(&format!("api_addr = \"http://127.0.0.1:{}\"", node.port), &format!("api_addr = \"https://127.0.0.1:{port}\""));
     });
     let first = start_primary(folder.path());
-    let tester = activate(&first.nodes[0], &first.root, &second, "second");
+    let tester = activate(&first.nodes[0], &first.root, &second, "us");
     wait_until_equal(&first.nodes[0], &second.nodes[0]);
     (folder, vec![first, second], tester)
 }
@@ -43,7 +43,7 @@ fn two_sites() -> (tempfile::TempDir, Vec<Cluster>, String) {
 fn sites(folder: &Path, root: &str, tester: &str) -> BTreeMap<&'static str, CommandTarget> {
     let target = |cluster, token: &str| CommandTarget { cluster, token: token.to_owned(), ..CommandTarget::default() };
     let old = CommandTarget { ca_file: Some(folder.join(CA_FILE)), ..target(0, root) };
-    BTreeMap::from([("old", old), ("new", target(1, tester))])
+    BTreeMap::from([("eu", old), ("us", target(1, tester))])
 }
 
 /// Waits after a change of roles until the cluster serves again.

@@ -7,6 +7,7 @@ mod second_day;
 use std::fs;
 
 use crate::support::TIMEOUT;
+use crate::support::advice::advice;
 use crate::support::machines::EXEC;
 use crate::support::operator::Operator;
 use coffer_authority::{Authority, NODE_LIFE, NodeAddress, NodeCertificate};
@@ -191,7 +192,8 @@ fn nodes_renew_their_certificates_and_the_operator_renews_an_expired_one() {
     operator.eventually("unseal $m1", "Sealed false");
 
     restart_aged(1, NODE_LIFE.0 + 60);
-    operator.eventually("coffer health || true", "the certificate of its API has expired … `coffer site renew -all`");
+    assert!(advice(&operator, "certificate_expires", "of its API has expired").starts_with("Run `coffer site renew -all`"));
+    operator.prints(&format!("coffer site renew -all -dry-run -format=json {EXEC}"), "still valid … would be renewed");
     operator.prints(&format!("coffer site renew -all {EXEC}"), "still valid … renewed");
     operator.prints("unseal $m1", "Sealed false");
 }
@@ -272,11 +274,11 @@ mod alone {
         operator.eventually("coffer kv get -address=$m1 app/a", "retained");
         operator.run("ssh $m2 sudo systemctl stop coffer; ssh $m0 sudo systemctl stop coffer");
         operator.eventually("coffer health", "#most-sites-are-lost");
-        let runbook = page_blocks("runbooks/replace-site", &[("https://10.0.2.1:8200", "$m1"), ("10.0.1.4", "$m3"), ("10.0.3.4", "$m4")]);
-        operator.run(&runbook[2]);
-        operator.prints(&runbook[3], "does not respond either");
+        operator.run("coffer write -address=$m1 sys/replication/performance/secondary/promote force=true");
+        operator.prints("coffer site replace -force eu $m3 >eu", "does not respond either");
+        operator.run("coffer site replace -force ap $m4 >ap; join $m3 eu; join $m4 ap");
         operator.eventually("coffer health", "Most voters were replaced");
-        operator.prints(&runbook[4], "Success! The set survives");
+        operator.prints("coffer write sys/replication/config auto_failover=false; coffer site protect", "Success! The set survives");
         operator.prints("coffer kv put app/b v=1; coffer kv get -address=$m4 app/a", "retained");
     }
 
@@ -288,7 +290,7 @@ mod alone {
         operator.run("coffer site invite ap $m2 >ap; join $m2 ap");
         operator.prints(
             "coffer site protect -dry-run; coffer read -field=durability sys/replication/config",
-            "sync-strict … ms … dry run. async",
+            "sync-strict … ms … dry run. Earlier tokens and leases stay … Lost with eu: local tokens 2, … async",
         );
         operator.prints("coffer site protect -priority=us,ap; login", "Success! The set survives");
         operator.fails("coffer site remove eu", "is the primary");
@@ -300,8 +302,7 @@ mod alone {
         let untold = "coffer read -address=$m1 -format=json sys/metrics | grep -A3 untold_primaries | grep Value";
         operator.eventually(untold, "\"Value\": 1");
         operator.fails("coffer site replace eu", "use -force");
-        let runbook = page_blocks("runbooks/replace-site", &[("10.0.1.4 10.0.1.5 10.0.1.6", "$m3")]);
-        operator.run(&runbook[0]);
+        operator.run("coffer site replace -force eu $m3 >eu; join $m3 eu");
         operator.run("sed -n 's/^Unseal Key 1: //p' keys | coffer operator unseal -all");
         operator
             .eventually("coffer replication topology", "Automatic failover: ready … Voters: ap (candidate), eu (candidate), us Portable");
@@ -370,7 +371,8 @@ mod alone {
         operator.eventually(&behind_proxy, "site: eu");
         operator.prints(&site_behind("COFFER_SET=colleague"), "was removed as stolen … site: eu");
         operator.fails("COFFER_SET=colleague coffer status -address=$m2", "which was removed as stolen");
-        operator.eventually("login; coffer health", "A compromised site has the root key: ap");
+        operator.eventually("login", "Success!");
+        assert!(advice(&operator, "root_key_exposed", "root key: ap").contains("coffer operator rekey"));
         operator.prints(&runbook[1], "Replaces Root Key true");
         operator.prints(
             r#"coffer operator rekey "$(sed -n 's/^Unseal Key 1: //p' keys)" >new-keys

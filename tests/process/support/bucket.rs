@@ -59,6 +59,10 @@ impl Storage {
         text.split("<Key>").skip(1).map(|rest| rest.split('<').next().unwrap().to_owned()).collect()
     }
 
+    pub fn delete(&self, key: &str) {
+        ureq::delete(self.bucket.delete_object(Some(&self.credentials), key).sign(SIGNATURE_LIFETIME).as_str()).call().unwrap();
+    }
+
     /// Returns the contents of an object, and checks that it is encrypted.
     pub fn get_encrypted(&self, key: &str) -> Vec<u8> {
         let url = self.bucket.get_object(Some(&self.credentials), key).sign(SIGNATURE_LIFETIME);

@@ -1,7 +1,9 @@
 //! Machines for `coffer setup`: a folder, a pair of ports on loopback, and a thread that restarts the server on request.
 
 use std::fs;
+use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -9,6 +11,7 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use parking_lot::Mutex;
 
+use super::scripts::run;
 use coffer_testkit::cluster::{Process, program};
 use coffer_testkit::{WithoutCloud, free_ports};
 
@@ -33,6 +36,9 @@ const SSH: &str = r#"ssh() {
 "#;
 /// Passes a request to the machine's thread, and waits until it has run.
 const UNIT: &str = r#"touch "$1/$2"; while [ -e "$1/$2" ]; do sleep 0.05; done"#;
+
+/// The file that `preload.c` of `jepsen` maps.
+const SETTINGS: &str = "preload";
 
 pub struct Machine {
     /// `127.0.0.1:PORT`.
@@ -77,6 +83,16 @@ impl Machine {
         self.server.lock().signal(signal);
     }
 
+    /// Shifts the wall clock of the server, and delays its syncs. The first call takes effect at its next start.
+    pub fn distort(&self, clock_offset: Duration, sync_delay: Duration) {
+        let (file, library) = (self.folder.join(SETTINGS), self.folder.join("preload.so"));
+        if !file.exists() {
+            run(Command::new("cc").args(["-shared", "-fPIC", "jepsen/src/world/preload.c", "-o"]).arg(library));
+        }
+        let settings = [Duration::ZERO, clock_offset, sync_delay].map(|time| i64::try_from(time.as_nanos()).unwrap().to_ne_bytes());
+        fs::File::options().write(true).create(true).truncate(false).open(file).unwrap().write_all(settings.as_flattened()).unwrap();
+    }
+
     pub fn log(&self) -> String {
         fs::read_to_string(self.folder.join("server.log")).unwrap_or_default()
     }
@@ -98,6 +114,9 @@ fn serve_request(server: &mut Process, folder: &Path) {
         }
         if request == "restart" {
             let mut command = server.command(&program());
+            if folder.join(SETTINGS).exists() {
+                command.env("LD_PRELOAD", folder.join("preload.so")).env("PRELOAD_FILE", folder.join(SETTINGS));
+            }
             server.start(command.without_cloud().arg("server").arg(format!("-config={}", folder.join("etc/coffer.hcl").display())));
         }
         fs::remove_file(folder.join(request)).unwrap();

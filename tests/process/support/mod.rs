@@ -1,5 +1,6 @@
 //! Code that the tests of several modules share. The launchers of servers are in `coffer_testkit`.
 
+pub mod advice;
 pub mod agent;
 pub mod agent_clouds;
 pub mod auto_failover;
@@ -17,6 +18,7 @@ pub mod divergence;
 pub mod dr;
 pub mod failing_primary;
 pub mod follow;
+pub mod hosts;
 pub mod hsm;
 pub mod jobs;
 pub mod load;
@@ -46,6 +48,7 @@ pub mod small_disk;
 pub mod snapshots;
 pub mod switchover;
 pub mod sync_replication;
+pub mod tutorial;
 pub mod undo;
 pub mod upgrade;
 pub mod vault_server;

@@ -4,9 +4,10 @@ use std::fs;
 
 use tempfile::TempDir;
 
-use super::TIMEOUT;
 use super::machines::{Machine, ssh_function};
 use super::manual::{bash, shows};
+use super::{TIMEOUT, hosts};
+use coffer_testkit::cluster::Process;
 
 const FUNCTIONS: &str = r#"
 join() { ssh $1 sudo coffer setup -join=- -address=$1 -timeout=2m "${@:3}" <$2; }
@@ -17,6 +18,8 @@ const STATIC_SEAL: &str = "seal \"static\" {\n  current_key_id = \"one\"\n  curr
 
 pub struct Operator {
     pub machines: Vec<Machine>,
+    /// The network and its hosts, if the operator has those instead of machines.
+    hosts: Vec<Process>,
     pub home: TempDir,
 }
 
@@ -26,7 +29,18 @@ impl Operator {
         let key_file = home.path().join("seal.key");
         fs::write(&key_file, "5a".repeat(32)).unwrap();
         fs::write(home.path().join("seal.hcl"), STATIC_SEAL.replace("KEY_FILE", &key_file.display().to_string())).unwrap();
-        Self { machines: Vec::from_iter((0..machines).map(|_| Machine::new(home.path()))), home }
+        Self { machines: Vec::from_iter((0..machines).map(|_| Machine::new(home.path()))), hosts: Vec::new(), home }
+    }
+
+    /// Has [`hosts`] at `addresses`, and reaches them with the real `ssh`.
+    pub fn with_hosts(addresses: &[String]) -> Self {
+        let operator = Self::new(0);
+        Self { hosts: hosts::start(operator.home.path(), addresses), ..operator }
+    }
+
+    /// Returns Bash code after which `ssh` reaches the machines or hosts.
+    pub fn prelude(&self) -> String {
+        if self.hosts.is_empty() { ssh_function(self.home.path()) } else { hosts::PRELUDE.to_owned() }
     }
 
     /// Sets up `$m0` as the site `eu`, and logs in.
@@ -43,7 +57,7 @@ impl Operator {
         let variable =
             |(number, machine): (usize, &Machine)| format!("m{number}={} d{number}={}\n", machine.address, machine.folder.display());
         let variables: String = self.machines.iter().enumerate().map(variable).collect();
-        let script = format!("exec 2>&1\nset -eo pipefail\n{}{FUNCTIONS}{variables}{commands}", ssh_function(self.home.path()));
+        let script = format!("exec 2>&1\nset -eo pipefail\n{}{FUNCTIONS}{variables}{commands}", self.prelude());
         let result = bash(self.home.path(), &script);
         (result.status.success(), String::from_utf8_lossy(&result.stdout).into_owned())
     }

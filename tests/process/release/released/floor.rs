@@ -47,6 +47,9 @@ fn an_upgrade_is_finished_once_all_sites_run_this_release() {
     let Pair { mut primary, mut secondary, tester, .. } = pair;
     let (keys, root) = (primary.keys.clone(), primary.root.clone());
     upgrade_node(&mut primary, 0, &keys);
+    let has_finding =
+        |name: &str| primary.active().get("sys/health/report", &root).unwrap().1["data"]["findings"].to_string().contains(name);
+    wait_until("the releases differ", TIMEOUT, || has_finding("mixed_releases"));
     wait_for_refusal(primary.active(), &root, "\"s1\" does not: the active node runs an earlier version");
     secondary.nodes[0].terminate();
     wait_for_refusal(primary.active(), &root, "\"s1\" does not: it does not respond");
@@ -54,6 +57,7 @@ fn an_upgrade_is_finished_once_all_sites_run_this_release() {
     secondary.nodes[0].program.clone_from(&primary.nodes[0].program);
     secondary.restart(0, &keys);
     wait_for_findings(primary.active(), &root, &["upgrade_unfinished"]);
+    assert!(has_finding("upgrade_unfinished") && !has_finding("mixed_releases"));
     assert_eq!(primary.active().put(FINISH, &root, &json!({"dry_run": true})).unwrap().0, 400);
     for _ in 0..2 {
         put_eventually(secondary.active(), &tester, FINISH, &json!({}));

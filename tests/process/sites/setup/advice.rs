@@ -1,41 +1,14 @@
 //! Causes findings in a set from `site create`, follows their advice, and sees them end.
 
-use serde_json::Value;
+use std::time::Duration;
 
 use super::Operator;
 use crate::support::TIMEOUT;
+use crate::support::advice::{KEY, advice, advice_within, commands, ends};
 use crate::support::machines::{CREATE, EXEC, NEW_SET};
-use coffer_testkit::wait_for;
+use crate::support::manual::page_blocks;
 
-const KEY: &str = ".config/coffer/set-keys/key-1";
-
-fn findings(operator: &Operator) -> Option<Vec<Value>> {
-    let report: Value = serde_json::from_str(&operator.attempt("coffer health -format=json 2>/dev/null").1).ok()?;
-    report["findings"].as_array().cloned()
-}
-
-/// Waits for the finding `name` whose message has `part`, and returns its advice.
-#[track_caller]
-fn advice(operator: &Operator, name: &str, part: &str) -> String {
-    let is_it = |finding: &Value| finding["name"] == name && finding["message"].as_str().unwrap().contains(part);
-    let Ok(finding) = wait_for(name, TIMEOUT, || findings(operator)?.into_iter().find(is_it)) else {
-        panic!("no {name} with {part:?}:\n{}", operator.attempt("coffer health").1)
-    };
-    finding["advice"].as_str().unwrap().to_owned()
-}
-
-/// Returns the commands in an advice, with the flag that reaches these machines.
-fn commands(advice: &str) -> Vec<String> {
-    let commands = advice.split('`').skip(1).step_by(2).filter(|text| text.starts_with("coffer "));
-    let with_exec =
-        |text: &str| ["node add", "site resume"].iter().fold(text.to_owned(), |text, name| text.replace(name, &format!("{name} {EXEC}")));
-    commands.map(|text| format!("{} <{KEY}", with_exec(text))).collect()
-}
-
-#[track_caller]
-fn ends(operator: &Operator) {
-    operator.eventually("coffer health", "Healthy.");
-}
+const HOUR: Duration = Duration::from_secs(3600);
 
 #[test]
 fn the_advice_for_sites_works() {
@@ -81,6 +54,11 @@ fn the_advice_for_nodes_works() {
     operator.run(&unseal);
     assert!(advice(&operator, "unknown_setting", "uii").contains("remove them, and restart"));
     operator.run(&format!("cp before $d1/etc/coffer.hcl; ssh $m1 sudo systemctl restart coffer; {unseal}"));
+    ends(&operator);
+
+    operator.run("ssh $m1 sudo systemctl stop coffer");
+    assert!(advice(&operator, "node_unreachable", "its server is not running").starts_with("Start it."));
+    operator.run(&format!("ssh $m1 sudo systemctl restart coffer; {unseal}"));
     ends(&operator);
 
     operator.run("cp .config/coffer/set/nodes all; grep -v $m2 all >.config/coffer/set/nodes");
@@ -131,6 +109,21 @@ fn the_advice_for_settings_works() {
     operator.run("coffer write pki/config/issuers default=new");
     ends(&operator);
 
+    operator.run("coffer write sys/replication/config intended_features=history,offsite-backups");
+    operator.run("coffer write sys/storage/raft/snapshot-auto/set-config/local storage_type=local path_prefix=$HOME/backups interval=1h local_max_space=1000000000");
+    operator.run(&commands(&advice(&operator, "protection_lowered", "lost with their machines"))[0]);
+    ends(&operator);
+
+    operator.run("coffer backup save set.snap; coffer backup restore -force -hold set.snap");
+    let status = commands(&advice(&operator, "rotations_held", "")).remove(0);
+    operator.run(&format!("$({status} 2>&1 | grep -o 'coffer delete sys/hold')"));
+    ends(&operator);
+
+    operator.run("coffer write -f sys/replication/dr/primary/enable");
+    operator.eventually("coffer replication dr-token -ttl=48h", "token_duration");
+    operator.run(&commands(&advice(&operator, "dr_token_expires", ""))[0]);
+    ends(&operator);
+
     for (field, error) in [
         ("intended_features=bakups", "no \"bakups\""),
         ("'intended_nodes=eu=a;b'", "intended_nodes:"),
@@ -154,4 +147,163 @@ fn a_primary_that_returns_alone_waits_until_it_is_resumed() {
     operator.prints("coffer list -format=json auth/token/accessors | grep -c '\"'", "1");
     operator.run(&format!("ssh $m1 sudo systemctl restart coffer; coffer operator unseal -all <{KEY}"));
     ends(&operator);
+}
+
+#[test]
+fn the_advice_for_a_secondary_without_its_primary_works() {
+    let operator = Operator::new(2);
+    operator.run(&format!("coffer {CREATE} {NEW_SET} -key-shares=1 -admin=admin eu $m0 && coffer {CREATE} us $m1"));
+    operator.run("coffer write sys/replication/config max_staleness=70s portable=true");
+    operator.run("coffer login -method=userpass username=admin password=@.config/coffer/set-keys/admin-password");
+    operator.eventually("coffer token lookup -site=us", "admin");
+    operator.run("ssh $m0 sudo systemctl stop coffer");
+    assert!(advice_within(&operator, "replication_lag", "of us", "", 2 * TIMEOUT).starts_with("Check its link"));
+    assert_eq!(advice(&operator, "site_closed", "us refuses"), "Repair its link to the primary.");
+    operator.run(&format!("ssh $m0 sudo systemctl restart coffer; coffer operator unseal -all <{KEY}"));
+    ends(&operator);
+}
+
+#[test]
+fn the_advice_for_a_primary_that_was_replaced_by_hand_works() {
+    let operator = Operator::new(2);
+    operator.run(&format!("coffer {CREATE} {NEW_SET} -key-shares=1 -admin=admin eu $m0 && coffer {CREATE} us $m1"));
+    operator.run("coffer write sys/replication/config portable=true; coffer secrets enable kv");
+    operator.run("coffer login -method=userpass username=admin password=@.config/coffer/set-keys/admin-password");
+    operator.eventually("coffer secrets list -site=us", "kv/");
+    operator.run("ssh $m1 sudo systemctl stop coffer");
+    operator.eventually("coffer kv put kv/late v=only-at-eu && echo written", "written");
+    operator.run(&format!(
+        "ssh $m0 sudo systemctl stop coffer; ssh $m1 sudo systemctl restart coffer; coffer operator unseal -all -site=us <{KEY}"
+    ));
+    operator.eventually("coffer write -site=us sys/replication/performance/secondary/promote force=true && echo promoted", "promoted");
+    operator.run(&format!("ssh $m0 sudo systemctl restart coffer; coffer operator unseal -all <{KEY}"));
+
+    let status = commands(&advice_within(&operator, "secondary_disconnected", "eu was replaced", "-site=us", TIMEOUT)).remove(0);
+    operator.prints(&status, "Demote it, then point it to its successor.");
+    let runbook = page_blocks("runbooks/site", &[("eu$ ", "VAULT_ADDR=https://$m0 "), ("us$ ", "VAULT_ADDR=https://$m1 ")]).remove(2);
+    let [demote, invite, follow, ..] = Vec::from_iter(runbook.lines())[..] else { panic!("{runbook}") };
+    operator.run(demote);
+    operator.eventually(
+        &format!("{invite} >token; {} && echo follows", follow.replace("TOKEN", "@token ca_file=$d0/etc/set-ca.crt")),
+        "follows",
+    );
+
+    let [list, hand_over] = &commands(&advice(&operator, "diverged_writes", "eu"))[..] else { panic!("two commands") };
+    operator.prints(list, "kv/late");
+    operator.run(hand_over);
+    ends(&operator);
+    operator.prints("coffer kv get -site=us kv/late", "only-at-eu");
+}
+
+#[test]
+fn the_advice_for_clocks_and_slow_disks_works() {
+    let operator = Operator::new(3);
+    operator.machines.iter().for_each(|machine| machine.distort(Duration::ZERO, Duration::ZERO));
+    operator.run(&format!("coffer {CREATE} {NEW_SET} -key-shares=1 eu $m0 $m1 $m2"));
+    operator.eventually("coffer health", "loss of one node");
+    operator.machines[2].distort(HOUR, Duration::ZERO);
+    assert!(advice(&operator, "clock_skew", "ahead of").starts_with("Synchronize the clocks"));
+    operator.machines[2].distort(Duration::ZERO, Duration::ZERO);
+    ends(&operator);
+
+    operator.run("coffer operator raft autopilot set-config -max-trailing-logs=5; coffer secrets enable kv");
+    operator.machines[2].distort(Duration::ZERO, Duration::from_secs(15));
+    operator.run("for number in {1..10}; do coffer kv put kv/$number v=1; done");
+    assert!(advice(&operator, "node_behind", "").contains("check its log, disk and network"));
+    operator.machines[2].distort(Duration::ZERO, Duration::ZERO);
+    ends(&operator);
+}
+
+#[test]
+fn the_advice_for_backups_works() {
+    let operator = Operator::new(1);
+    operator.machines[0].distort(Duration::ZERO, Duration::ZERO);
+    operator.run(&format!("coffer {CREATE} {NEW_SET} -key-shares=1 eu $m0"));
+    operator.run("coffer write sys/storage/raft/snapshot-auto/set-config/local interval=5s");
+    operator.eventually("coffer read -field=last_snapshot_url sys/storage/raft/snapshot-auto/status/local", ".snap");
+    operator.eventually("mv backups saved && touch backups && echo broken", "broken");
+    assert!(advice(&operator, "backup_failing", "can't write to").starts_with("A folder must be writable"));
+    operator.machines[0].distort(HOUR, Duration::ZERO);
+    assert!(advice(&operator, "backup_old", "").starts_with("A folder must be writable"));
+    operator.run("rm backups && mkdir backups");
+    ends(&operator);
+}
+
+#[test]
+fn the_advice_for_seals_works() {
+    let operator = Operator::new(1);
+    operator.run(
+        r#"cat seal.hcl - >self.hcl <<'END'
+initialize "login" {
+  request "policy" {
+    operation = "update"
+    path = "sys/policies/acl/default"
+    data = { policy = "path \"*\" { capabilities = [\"read\", \"update\", \"sudo\"] }" }
+  }
+  request "method" {
+    operation = "update"
+    path = "sys/auth/userpass"
+    data = { type = "userpass" }
+  }
+  request "user" {
+    operation = "update"
+    path = "auth/userpass/users/admin"
+    data = { password = "first" }
+  }
+}
+END
+        mkdir -p .config/coffer/set $d0/data; echo "http://$m0 # eu" >.config/coffer/set/nodes
+        printf 'api_addr = "http://%s"\nlistener "tcp" {\naddress = "%s"\ntls_disable = true\n}\n' $m0 $m0 >$d0/etc/coffer.hcl
+        printf 'cluster_addr = "https://127.0.0.1:%s"\nstorage "raft" { path = "%s" }\n' $((${m0##*:} + 1)) $d0/data >>$d0/etc/coffer.hcl
+        cat self.hcl >>$d0/etc/coffer.hcl; ssh $m0 sudo systemctl restart coffer"#,
+    );
+    operator.eventually("coffer login -method=userpass username=admin password=first", "Success!");
+    assert!(advice(&operator, "no_recovery_keys", "").ends_with("docs/tasks/self-init.md#recovery-keys."));
+    let page = page_blocks("tasks/self-init", &[]).remove(1);
+    let (create, verify) = page.split_once('\n').unwrap();
+    operator.run(&format!("VAULT_FORMAT=json {create} | grep -A3 keys_base64 | tail -n 3 | tr -d '\", ' >shares"));
+    operator.run(&format!("for key in $(cat shares); do {} $key; done", verify.split('#').next().unwrap()));
+    ends(&operator);
+}
+
+#[test]
+fn the_advice_for_a_failing_auto_unseal_service_works() {
+    let operator = Operator::new(4);
+    operator.run(&format!(
+        r#"export COFFER_SET=$HOME/kms; coffer {CREATE} {NEW_SET} -key-shares=1 kms $m3
+        coffer secrets enable transit; coffer write -f transit/keys/unseal
+        printf 'seal "transit" {{\naddress = "https://%s"\ntoken = "%s"\nkey_name = "unseal"\nmount_path = "transit"\ntls_ca_cert = "%s"\n}}\n' \
+          $m3 $(cat .vault-token) $HOME/kms/ca.crt >transit.hcl"#
+    ));
+    operator.run(&format!("coffer {CREATE} {NEW_SET} -key-shares=1 -include=transit.hcl eu $m0 $m1 $m2"));
+    operator.eventually("coffer health", "loss of one node");
+    operator.run("ssh $m3 sudo systemctl stop coffer; ssh $m2 sudo systemctl restart coffer");
+    assert!(advice(&operator, "auto_unseal_failing", "").starts_with("Repair the service"));
+    assert!(advice(&operator, "node_sealed", "its auto-unseal service fails").ends_with("The node then unseals itself."));
+    operator.run("ssh $m3 sudo systemctl restart coffer; COFFER_SET=kms coffer operator unseal -all <kms-keys/key-1");
+    ends(&operator);
+}
+
+mod alone {
+    use super::*;
+
+    #[test]
+    fn the_advice_for_a_drill_and_for_a_lost_site_works() {
+        let operator = Operator::new(4);
+        operator.run(&format!(
+            "coffer {CREATE} {NEW_SET} -key-shares=1 -admin=admin eu $m0 && coffer {CREATE} us $m1 && coffer {CREATE} ap $m2"
+        ));
+        operator.run("coffer write sys/replication/drill site=ap duration=5s");
+        assert_eq!(advice_within(&operator, "drill", "ap", "-site=ap", TIMEOUT), "Wait: the drill ends by itself.");
+        operator.eventually("sleep 5; coffer health", "Healthy.");
+
+        operator.run("ssh $m2 sudo systemctl stop coffer");
+        let replace = commands(&advice(&operator, "site_unreachable", "ap")).remove(1);
+        operator.fails(&replace.replace("ADDRESS…", "$m2"), "has the data of a former node … Nothing was changed.");
+        operator.fails(&replace.replace("ADDRESS…", "$m3").replace("=ap", "=ap,us"), "responds … Nothing was changed.");
+        for _ in 0..2 {
+            operator.prints(&replace.replace("ADDRESS…", "$m3"), "The set is protected.");
+        }
+        ends(&operator);
+    }
 }

@@ -153,6 +153,7 @@ fn the_keys_alone_give_a_root_token_while_the_primary_and_the_audit_device_are_a
     operator.run("rm audit.log; mkdir audit.log; ssh $m1 sudo systemctl restart coffer; ssh $m2 sudo systemctl restart coffer");
     operator.run("cat held/key-* | coffer operator unseal -all -site=us");
     let command = format!("coffer site root-token {EXEC} us");
+    operator.prints(&command.replace(" us", " -dry-run us"), "dry run. … Keys needed: 3. In the folder: 0.");
     operator.fails(&format!("cat held/key-[12] | {command}"), "key 3 of 3");
     operator.fails(&format!("cat held/key-[12] held/admin-password | {command}"), "Error generating a root token");
     operator.prints(&format!("cat held/key-[245] | {command} >token; VAULT_TOKEN=$(cat token) coffer audit list -site=us"), "file/");

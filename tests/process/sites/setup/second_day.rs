@@ -3,6 +3,7 @@
 use nix::sys::signal::Signal;
 
 use super::Operator;
+use crate::support::advice::advice;
 use crate::support::machines::{CREATE, EXEC, NEW_SET};
 
 const KEYS: &str = "cat .config/coffer/set-keys/key-*";
@@ -59,14 +60,15 @@ fn health_tells_a_frozen_node_from_a_stopped_one_and_its_advice_repairs_both() {
 
 #[test]
 fn health_notices_a_snapshot_that_is_gone_and_a_folder_that_the_next_primary_can_not_write() {
-    let operator = Operator::new(2);
-    operator.run(&format!("coffer {CREATE} {NEW_SET} eu $m0 && coffer {CREATE} us $m1"));
+    let operator = Operator::new(3);
+    operator.run(&format!("coffer {CREATE} {NEW_SET} eu $m0 $m2 && coffer {CREATE} us $m1"));
     operator.eventually("mv backups/*.snap . && echo moved", "moved");
     operator.eventually("coffer health || true", "its newest file is gone");
     operator.run("mv *.snap backups");
     operator.eventually("coffer health", "Healthy");
     operator.run("mv backups saved && touch backups");
-    operator.eventually("coffer health || true", "As the primary, us could not save … it can't write to");
+    assert!(advice(&operator, "backup_not_ready", "As the primary, us could not save").contains("must be writable"));
+    assert!(advice(&operator, "backup_not_ready", "As the active node").starts_with("A folder must be writable"));
     operator.run("rm backups && mv saved backups");
     operator.eventually("coffer health", "Healthy");
 }
@@ -87,4 +89,28 @@ fn a_machine_with_another_seal_is_told_so_at_once() {
     let operator = Operator::with_first_node(2, "-include=seal.hcl");
     operator.fails("coffer site invite -add eu $m1 >eu; join $m1 eu", "mismatching seal types … the seal of the other nodes");
     operator.prints("join $m1 eu -include=seal.hcl", "is a node of the site");
+}
+
+#[test]
+fn the_names_of_a_site_reach_all_its_certificates() {
+    let operator = Operator::new(4);
+    let accepts = |machine: &str, name: &str| format!("coffer status -address={machine} -tls-server-name={name}");
+    operator.fails(&format!("coffer {CREATE} {NEW_SET} -names='*.example.com' eu $m0"), "is no host name");
+    operator.run(&format!("coffer {CREATE} {NEW_SET} -names=eu.example.com,10.9.9.9 eu $m0 && coffer node add {EXEC} eu $m1"));
+    operator.fails(&format!("coffer {CREATE} -names=example.com us $m2"), "a name below the other … Nothing was changed.");
+    operator.fails("coffer site invite us a.eu.example.com", "a name below the other");
+    operator.run(&format!("coffer {CREATE} -names=us.example.com us $m2"));
+    for (machine, name) in [("$m0", "eu.example.com"), ("$m1", "10.9.9.9"), ("$m2", "us.example.com")] {
+        operator.run(&accepts(machine, name));
+    }
+    operator.fails(&accepts("$m2", "eu.example.com"), "not valid for name");
+    operator.prints("coffer site config haproxy", "verifyhost eu.example.com … verifyhost us.example.com");
+
+    operator.run(&format!("coffer {CREATE} -names=vault.example.org eu $m0"));
+    operator.fails(&accepts("$m1", "eu.example.com"), "not valid for name");
+    operator.run(&accepts("$m1", "vault.example.org"));
+    operator.prints("coffer operator raft list-peers", "This command went to the site \"eu\"");
+    assert!(
+        !operator.run("coffer operator raft list-peers -site=eu; coffer replication topology; coffer health || true").contains("went to")
+    );
 }
