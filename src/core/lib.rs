@@ -62,13 +62,15 @@ use coffer_sdk::{EngineError, Request, Route};
 use coffer_types::release::Release;
 use coffer_types::{Secret, Timestamp, WalIndex};
 use mounts::{MountTable, RuntimeSettings};
-use node::health::{Health, HealthKind, LeaderStatus};
+use node::health::{Health, HealthKind, LeaderStatus, NodeHealth};
 use node::lifecycle::Lifecycle;
 use node::seal::join::JoinHandler;
 use node::seal::{InitRows, Seal};
 use pipeline::Pipeline;
 use set::{CallError, HistoryResponse, PromotionAck, PromotionNotice, Replication, SiteState};
 use snapshots::Snapshots;
+
+const HEALTH_INTERVAL: std::time::Duration = std::time::Duration::from_millis(250);
 
 /// Services of one node, for the layers above.
 pub struct Core {
@@ -95,6 +97,8 @@ pub struct Core {
     active_services: Vec<Arc<dyn ActiveNodeService>>,
     /// WAL index up to which shared writes are applied on this node.
     applied: watch::Sender<WalIndex>,
+    /// The last result of [`Self::health_kind`].
+    node_health: watch::Sender<NodeHealth>,
 }
 
 impl fmt::Debug for Core {
@@ -181,11 +185,31 @@ impl Core {
     }
     /// Returns the response of `sys/health`.
     pub fn health(&self) -> Health {
-        Health::of(&self.context, &self.node_state(), self.is_closed(), &self.audit.health())
+        Health::of(&self.context, &self.node_state(), self.health_kind(), &self.audit.health())
     }
-    /// Returns the part of the health that decides the status of probes.
+    /// Returns the part of the health that decides the status of probes, and publishes it to [`Self::follow_health`].
     pub fn health_kind(&self) -> HealthKind {
-        HealthKind::of(&self.node_state(), self.is_closed(), self.audit.health().is_total)
+        let (node_state, is_draining) = (self.node_state(), self.lifecycle.is_draining());
+        let kind = match HealthKind::of(&node_state, self.is_closed(), self.audit.health().is_total) {
+            kind if kind.is_serving() && is_draining => HealthKind::Draining,
+            kind => kind,
+        };
+        let leads_dr_secondary = node_state == NodeState::Active && self.context.store.dr_role().is_secondary() && !is_draining;
+        let now = NodeHealth { kind, leads_dr_secondary };
+        self.node_health.send_if_modified(|published| std::mem::replace(published, now) != now);
+        kind
+    }
+    /// Returns a receiver of the health that probes report. It is current while [`Self::publish_health`] runs.
+    pub fn follow_health(&self) -> watch::Receiver<NodeHealth> {
+        self.health_kind();
+        self.node_health.subscribe()
+    }
+    /// Evaluates the health until `stop`. It needs an interval, because data becomes stale without any event.
+    pub async fn publish_health(self: Arc<Self>, stop: CancellationToken) {
+        let mut node_state = self.lifecycle.follow_node_state();
+        while stop.run_until_cancelled(tokio::time::timeout(HEALTH_INTERVAL, node_state.changed())).await.is_some() {
+            self.health_kind();
+        }
     }
     /// Reports whether this is the active node of a cluster that accepts shared writes itself.
     pub fn is_primary(&self) -> bool {

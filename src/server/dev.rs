@@ -53,6 +53,7 @@ impl DevMode {
             suites: Default::default(),
             client_certs: ClientCerts::Asked,
         });
+        config.drain_time = coffer_types::Ttl::ZERO;
         config.listeners.insert(0, Listener { address: self.address.clone(), tls, ..Listener::default() });
         let storage = StorageConfig::new(StorageKind::Raft, self.folder.path().join("data"));
         config.storage = Some(StorageConfig { node_id: Some("dev".to_owned()), ..storage });

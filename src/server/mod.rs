@@ -200,31 +200,36 @@ async fn run(args: &Args, prepared: &ServerSetup, env: &dyn Fn(&str) -> Option<S
     let pid_file = config.pid_file.as_deref().map(PidFile::write).transpose().context("write pid_file")?;
     let notify_socket = env("NOTIFY_SOCKET");
     systemd::notify(notify_socket.as_deref(), State::Ready);
-    let mut node_state = node.core.lifecycle().follow_node_state();
+    let mut health = node.core.follow_health();
     let mut chosen_as_founder = Box::pin(self_init::wait_until_founder(node.core.seal().clone(), config.retry_join()).fuse());
-    loop {
-        node_state.borrow_and_update();
-        systemd::notify(notify_socket.as_deref(), State::Status(node.core.health_kind()));
+    let drain_time = loop {
+        let kind = health.borrow_and_update().kind;
+        systemd::notify(notify_socket.as_deref(), State::Status(kind));
         tokio::select! {
             asked = signals.next() => match asked {
                 SignalAction::Reload => {
                     console::print_line("==> Vault reload triggered");
                     node.reload(reload_config(args, logs, env)).await;
                 }
-                SignalAction::End => break,
+                SignalAction::End => break config.drain_time.duration(),
+                SignalAction::Interrupt => break Duration::ZERO,
             },
-            Ok(()) = node_state.changed() => {}
+            Ok(()) = health.changed() => {}
             () = &mut chosen_as_founder => if let Err(error) = self_init::run_as_founder(&mut node, config).await {
                 node.stop().await;
                 return Err(error);
             },
         }
-    }
+    };
     drop(chosen_as_founder);
     console::print_line("==> Vault shutdown triggered");
     systemd::notify(notify_socket.as_deref(), State::Stopping);
+    let stop = async {
+        node.drain(drain_time).await;
+        node.stop().await;
+    };
     let ended = tokio::select! {
-        () = node.stop() => ShutdownKind::Cleanly,
+        () = stop => ShutdownKind::Cleanly,
         () = signals.wait_for_second_shutdown() => {
             tracing::warn!("received a second signal, exiting immediately");
             ShutdownKind::AtOnce

@@ -88,7 +88,12 @@ impl Node {
         let folder = DataFolder::take(&storage.path)?;
         super::self_init::discard_incomplete(folder.path()).context("discard an incomplete self-initialization")?;
         let name = folder.node_name(storage.node_id.as_deref())?;
-        let me = raft::Member { name: name.clone(), cluster_addr: addresses.cluster.clone(), api_addr: addresses.api.clone() };
+        let me = raft::Member {
+            name: name.clone(),
+            cluster_addr: addresses.cluster.clone(),
+            api_addr: addresses.api.clone(),
+            placement: storage.placement.clone(),
+        };
         let state = config.memory.rocks_options(folder.path().join("state"));
         let store = tokio::task::spawn_blocking(move || RocksStore::open(state)).await?.context("open the state")?;
         let store = Arc::new(store);
@@ -187,6 +192,7 @@ impl Node {
         lifecycle.spawn("clock", clock.watch(lifecycle.stop_token()));
         lifecycle.spawn("gauges", gauges.run(lifecycle.stop_token()));
         lifecycle.spawn("health", core.health_reporter().clone().monitor(core.lifecycle().follow_node_state(), lifecycle.stop_token()));
+        lifecycle.spawn("node health", core.clone().publish_health(lifecycle.stop_token()));
         lifecycle.spawn("drills", silence.follow(core.context().clone(), lifecycle.stop_token()));
         let identities = tls.iter().flatten().cloned().collect();
         let renewal = certificate_renewal::run(core.clone(), folder.path().to_owned(), identities, lifecycle.stop_token());
@@ -204,7 +210,7 @@ impl Node {
                 Registration::Consul(consul) => Arc::new(ConsulRegistry::new(*consul, &addresses.api)),
                 Registration::Kubernetes(kubernetes) => Arc::new(kubernetes),
             };
-            lifecycle.spawn("service registration", registration::run(registry, core.clone(), lifecycle.stop_token()));
+            lifecycle.spawn("service registration", registration::run(registry, core.follow_health(), lifecycle.stop_token()));
         }
         tracing::info!(node = name, api = addresses.api, cluster = addresses.cluster, "node started");
         let doors = Tasks::default();
@@ -255,6 +261,16 @@ impl Node {
         }
         errors.extend(self.core.reopen_audit().await);
         self.core.health_reporter().set_reload_error((!errors.is_empty()).then(|| errors.join("; ")));
+    }
+
+    /// Keeps serving for `time` while the probes fail, so that load balancers stop sending requests before the ports close.
+    pub async fn drain(&self, time: Duration) {
+        if !time.is_zero() && self.core.health_kind().is_serving() {
+            tracing::info!(seconds = time.as_secs(), "draining before the stop");
+            self.core.lifecycle().drain();
+            self.core.health_kind();
+            tokio::time::sleep(time).await;
+        }
     }
 
     /// Transfers leadership, waits for running requests, and stops.

@@ -9,8 +9,10 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 pub enum SignalAction {
     /// SIGHUP: reload certificates and the log level, and reopen audit files.
     Reload,
-    /// SIGTERM, SIGINT: shut down gracefully.
+    /// SIGTERM: drain, then shut down gracefully.
     End,
+    /// SIGINT: shut down gracefully. A person at a terminal doesn't wait for load balancers.
+    Interrupt,
 }
 
 /// A signal is often sent to a process and to its process group. A second one within this time is the same request.
@@ -45,7 +47,7 @@ impl Signals {
             tokio::select! {
                 _ = self.hup.recv() => return SignalAction::Reload,
                 _ = self.term.recv() => return SignalAction::End,
-                _ = self.int.recv() => return SignalAction::End,
+                _ = self.int.recv() => return SignalAction::Interrupt,
                 // Vault prints stack traces on this signal. The default action would stop the process.
                 _ = self.usr2.recv() => tracing::info!("ignored SIGUSR2: stack dumps are not supported"),
             }
@@ -54,7 +56,7 @@ impl Signals {
 
     /// Waits for the next signal to shut down, and ignores others.
     pub async fn wait_for_shutdown(&mut self) {
-        while self.next().await != SignalAction::End {}
+        while self.next().await == SignalAction::Reload {}
     }
 
     /// Waits for a second signal to shut down.

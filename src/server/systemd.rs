@@ -31,6 +31,7 @@ fn status(kind: HealthKind) -> &'static str {
         HealthKind::Unhealthy => "STATUS=standby, without an active node",
         HealthKind::Closed => "STATUS=replica of another cluster or replaced by one, not ready",
         HealthKind::Unaudited => "STATUS=rejecting requests: all audit devices have failed",
+        HealthKind::Draining => "STATUS=draining before the stop",
         HealthKind::Standby => "STATUS=standby",
         HealthKind::Active => "STATUS=active",
     }

@@ -115,7 +115,12 @@ fn node_deps(world: &Arc<Simulation>, id: HostId) -> Result<NodeDeps, String> {
     let (slot, plan) = (world.slot(id), &world.plan);
     let name = world.names[id.0].clone();
     let starts = slot.next_start();
-    let me = Member { name: name.clone(), cluster_addr: format!("{name}:8201"), api_addr: format!("http://{name}:8200") };
+    let me = Member {
+        name: name.clone(),
+        cluster_addr: format!("{name}:8201"),
+        api_addr: format!("http://{name}:8200"),
+        placement: plan.placement(id),
+    };
     let wire = Wire { net: world.net.clone(), me: id, names: world.names.clone() };
     let upstream = {
         let wire = wire.clone();

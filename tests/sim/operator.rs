@@ -11,6 +11,8 @@ use coffer::storage::StateStore;
 use coffer::types::KeyPrefix;
 use serde_json::{Value, json};
 
+use coffer::raft::UpgradePhase;
+
 use crate::invariants::LOCAL_CANARY;
 use crate::limits::TTL_AND_MAX;
 use crate::net::{CallError, HostId, now};
@@ -146,9 +148,21 @@ pub async fn create_cluster(world: &Arc<Simulation>, cluster: usize) -> Result<(
     world.wait("all members vote", STEP, || is_complete(world, cluster)).await
 }
 
-/// Reports whether all hosts that should run are running, unsealed and voters.
+/// Reports whether all hosts that should run are running and unsealed, and vote unless they have a placement.
 pub fn is_complete(world: &Simulation, cluster: usize) -> bool {
-    world.expected_hosts(cluster).into_iter().all(|host| is_unsealed(world, host) && is_voter(world, cluster, host))
+    let hosts = world.expected_hosts(cluster);
+    let Some(running) = active(world, cluster).and_then(|host| world.slot(host).running()) else { return false };
+    let status = running.raft.status().borrow().clone();
+    let is_member = |host: &HostId| status.peers.iter().any(|peer| peer.member.name == world.names[host.0]);
+    let voters = hosts.iter().filter(|host| is_voter(world, cluster, **host)).count();
+    let has_its_voters = match &status.voting {
+        None => voters == hosts.len(),
+        Some(voting) => {
+            matches!(voting.phase, UpgradePhase::Idle | UpgradePhase::AwaitServerRemoval)
+                && voters >= hosts.len().min(world.plan.sizes[cluster])
+        }
+    };
+    has_its_voters && hosts.iter().all(|host| is_unsealed(world, *host) && is_member(host))
 }
 
 /// Reports whether `host` is a voter, according to the cluster's active node.

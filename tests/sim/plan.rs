@@ -397,6 +397,19 @@ impl Plan {
         (0..self.hosts.len()).filter(|at| self.hosts[*at].cluster == cluster).map(HostId).collect()
     }
 
+    /// In a fifth of the seeds, a spare shares its zone with a member. The only member of a cluster has a lower version than its spare.
+    pub fn placement(&self, host: HostId) -> coffer::raft::Placement {
+        let cluster = self.hosts[host.0].cluster;
+        let Some(&size) = self.sizes.get(cluster).filter(|_| self.script.is_none() && self.seed % 5 == 4) else {
+            return Default::default();
+        };
+        let number = self.all_of(cluster).iter().position(|other| *other == host).unwrap_or(0);
+        coffer::raft::Placement {
+            zone: format!("zone-{}", number % size),
+            version: if size == 1 { number.to_string() } else { String::new() },
+        }
+    }
+
     /// Returns the host of the clients, which follows all nodes.
     pub fn clients_host(&self) -> HostId {
         HostId(self.hosts.len())

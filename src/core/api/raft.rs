@@ -12,7 +12,7 @@ use crate::node::seal::join::JoinHandler;
 use crate::set::dr::operation_token;
 use crate::snapshots::{LoadedSnapshots, RestoreHold, RestoreOptions, Snapshots};
 use coffer_barrier::Txn;
-use coffer_raft::{Member, MembershipError, RaftStatus};
+use coffer_raft::{Member, MembershipError, Placement, RaftStatus};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::{Access, Body, Call, EngineError, Field, FieldData, FieldType, Fields, Reply, WriteScope};
 use coffer_types::release::Release;
@@ -51,6 +51,8 @@ const JOIN: Fields = Fields::Open(&[&[
     Field::new("cluster_addr", FieldType::Text, "Address of the node for other nodes, as HOST:PORT. Required."),
     Field::new("api_addr", FieldType::Text, "URL of the node for clients. Required."),
     Field::new("features", FieldType::List, "Names that identify the release of the node."),
+    Field::new("redundancy_zone", FieldType::Text, "The node's autopilot_redundancy_zone."),
+    Field::new("upgrade_version", FieldType::Text, "The node's autopilot_upgrade_version."),
     Field::new("non_voter", FieldType::Flag, "Whether the node joins as a learner, which replicates data but doesn't vote.")
         .with_default("false"),
 ]]);
@@ -86,7 +88,11 @@ const AUTOPILOT: Fields = Fields::Open(&[&[
         FieldType::Flag,
         "Whether to remove dead nodes, down to min_quorum voters. Default: unchanged, initially false.",
     ),
-    Field::new("disable_upgrade_migration", FieldType::Flag, "Not supported."),
+    Field::new(
+        "disable_upgrade_migration",
+        FieldType::Flag,
+        "Whether nodes vote regardless of their upgrade version. Default: unchanged, initially false.",
+    ),
 ]]);
 
 static ENDPOINTS: &[Endpoint] = &[
@@ -308,7 +314,11 @@ impl RaftApi {
         let reported = call.data().texts("features")?.unwrap_or_default();
         self.context.admit_release("the joining node", Release::of(&reported))?;
         let name = text(call, "server_id")?;
-        let member = Member { name: name.clone(), cluster_addr: text(call, "cluster_addr")?, api_addr: text(call, "api_addr")? };
+        let placement = Placement { zone: text(call, "redundancy_zone")?, version: text(call, "upgrade_version")? };
+        if placement.zone.len().max(placement.version.len()) > Placement::BYTES_MAX {
+            return Err(EngineError::Invalid(format!("redundancy_zone and upgrade_version have at most {} bytes", Placement::BYTES_MAX)));
+        }
+        let member = Member { name: name.clone(), cluster_addr: text(call, "cluster_addr")?, api_addr: text(call, "api_addr")?, placement };
         let is_voter = call.data().flag("non_voter")? != Some(true);
         self.joins.answer(&name, &text(call, "answer")?, member, is_voter, call.now).await.map(Reply::json)
     }
@@ -355,28 +365,31 @@ fn configuration(raft: &RaftStatus) -> Value {
 fn changed_autopilot(mut config: Map<String, Value>, data: &FieldData) -> Result<Map<String, Value>, EngineError> {
     for field in ["last_contact_threshold", "dead_server_last_contact_threshold", "server_stabilization_time"] {
         if let Some(ttl) = data.ttl(field)? {
-            if field == "dead_server_last_contact_threshold" && ttl < Ttl(60) {
-                return Err(EngineError::Invalid(format!("{field} should not be set to less than 1m; received: {ttl}")));
-            }
             config.insert(field.to_owned(), json!(ttl.go_string()));
         }
     }
     for field in ["max_trailing_logs", "min_quorum"] {
-        if let Some(number) = data.integer(field)? {
+        if let Some(number) = data.integer(field)?.filter(|number| field != "min_quorum" || *number != 0) {
             config.insert(field.to_owned(), json!(number));
         }
     }
-    if let Some(is_enabled) = data.flag("cleanup_dead_servers")? {
-        config.insert("cleanup_dead_servers".to_owned(), json!(is_enabled));
+    for field in ["cleanup_dead_servers", "disable_upgrade_migration"] {
+        if let Some(is_set) = data.flag(field)? {
+            config.insert(field.to_owned(), json!(is_set));
+        }
+    }
+    if config.get("cleanup_dead_servers") != Some(&json!(true)) {
+        return Ok(config);
     }
     let min_quorum = config.get("min_quorum").and_then(Value::as_i64).unwrap_or(0);
-    if config.get("cleanup_dead_servers") == Some(&json!(true)) && min_quorum < 3 {
+    if min_quorum < 3 {
         return Err(EngineError::Invalid(format!(
             "min_quorum must be set when cleanup_dead_servers is set and it should at least be 3; cleanup_dead_servers: true, min_quorum: {min_quorum}"
         )));
     }
-    if data.flag("disable_upgrade_migration")? == Some(true) {
-        return Err(EngineError::invalid("disable_upgrade_migration is only available in Vault Enterprise"));
+    let field = "dead_server_last_contact_threshold";
+    if let Some(ttl) = config.get(field).and_then(|text| Ttl::parse(text.as_str()?).ok()).filter(|ttl| *ttl < Ttl(60)) {
+        return Err(EngineError::Invalid(format!("{field} should not be set to less than 1m; received: {ttl}")));
     }
     Ok(config)
 }
@@ -388,7 +401,12 @@ mod tests {
 
     fn three() -> RaftStatus {
         let peer = |name: &str, is_voter| {
-            let member = Member { name: name.into(), cluster_addr: format!("{name}:8201"), api_addr: format!("http://{name}:8200") };
+            let member = Member {
+                name: name.into(),
+                cluster_addr: format!("{name}:8201"),
+                api_addr: format!("http://{name}:8200"),
+                ..Default::default()
+            };
             Peer { id: NodeId::of_name(name), member, is_voter }
         };
         let peers = vec![peer("a", true), peer("b", true), peer("c", false)];
@@ -407,7 +425,12 @@ mod tests {
     fn settings_of_autopilot_are_checked() {
         let change = |data: Value| changed_autopilot(Map::new(), &FieldData(coffer_types::object(data))).map_err(|error| error.to_string());
         assert_eq!(change(json!({ "last_contact_threshold": "20s" })).unwrap()["last_contact_threshold"], "20s");
-        let short = change(json!({ "dead_server_last_contact_threshold": "30s" })).unwrap_err();
+        let mut short = json!({ "dead_server_last_contact_threshold": "30s", "min_quorum": 3 });
+        assert!(change(short.clone()).is_ok());
+        short["cleanup_dead_servers"] = true.into();
+        let enabled = change(json!({ "cleanup_dead_servers": true, "min_quorum": 3 })).unwrap();
+        assert_eq!(changed_autopilot(enabled, &FieldData(coffer_types::object(json!({ "min_quorum": 0 })))).unwrap()["min_quorum"], 3);
+        let short = change(short).unwrap_err();
         assert_eq!(short, "dead_server_last_contact_threshold should not be set to less than 1m; received: 30s");
         let dead = change(json!({ "cleanup_dead_servers": true, "min_quorum": 0 })).unwrap_err();
         assert!(dead.starts_with("min_quorum must be set when cleanup_dead_servers is set"));

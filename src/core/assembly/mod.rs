@@ -148,6 +148,7 @@ impl Core {
             pipeline,
             active_services,
             applied,
+            node_health: watch::Sender::new(crate::node::health::HealthKind::Sealed.into()),
         })
     }
 }

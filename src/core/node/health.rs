@@ -33,6 +33,8 @@ pub enum HealthKind {
     Closed,
     /// A node, active or standby, of a cluster without a working audit device, which rejects requests: as [`Self::Unhealthy`].
     Unaudited,
+    /// A node that still serves, and is about to stop: as [`Self::Unhealthy`].
+    Draining,
     /// 429, `standbycode`, `standbyok`.
     Standby,
     /// 200, `activecode`.
@@ -52,6 +54,26 @@ impl HealthKind {
             NodeState::Standby { .. } => Self::Standby,
             NodeState::Active => Self::Active,
         }
+    }
+
+    /// Reports whether load balancers may send requests to the node.
+    pub fn is_serving(self) -> bool {
+        matches!(self, Self::Standby | Self::Active)
+    }
+}
+
+/// The health of a node, as probes, service registries and systemd report it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct NodeHealth {
+    /// See [`HealthKind`].
+    pub kind: HealthKind,
+    /// Whether the node leads a DR secondary, and so is the one that takes a promotion.
+    pub leads_dr_secondary: bool,
+}
+
+impl From<HealthKind> for NodeHealth {
+    fn from(kind: HealthKind) -> Self {
+        Self { kind, leads_dr_secondary: false }
     }
 }
 
@@ -109,9 +131,8 @@ pub struct Health {
 
 impl Health {
     /// Returns the health of a node in this state.
-    pub fn of(context: &NodeContext, node_state: &NodeState, is_closed: bool, audit: &AuditHealth) -> Self {
+    pub fn of(context: &NodeContext, node_state: &NodeState, kind: HealthKind, audit: &AuditHealth) -> Self {
         let role = context.store.role();
-        let kind = HealthKind::of(node_state, is_closed, audit.is_total);
         let cluster = ClusterIdentity::of(context);
         let is_open = matches!(node_state, NodeState::Standby { .. } | NodeState::Active);
         let wal = context.store.positions().performance.wal.0;
@@ -228,7 +249,7 @@ pub fn ha_status(
                 "replication_primary_canary_age_ms": 0,
                 "version": API_VERSION,
                 "upgrade_version": releases.get(&peer.member.name).map_or("", String::as_str),
-                "redundancy_zone": "",
+                "redundancy_zone": peer.member.placement.zone,
             })
         })
         .collect();

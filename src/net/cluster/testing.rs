@@ -131,7 +131,7 @@ impl ListenerFixture {
 
     /// Returns this port as a member of a group.
     pub fn member(&self, name: &str) -> Member {
-        Member { name: name.to_owned(), cluster_addr: self.addr.clone(), api_addr: String::new() }
+        Member { name: name.to_owned(), cluster_addr: self.addr.clone(), api_addr: String::new(), ..Default::default() }
     }
 }
 

@@ -349,7 +349,15 @@ where
     let context = Arc::new(context);
     let service = service_fn(move |request| {
         let context = context.clone();
-        async move { Ok::<_, Infallible>(accept(&context, request).await) }
+        async move {
+            let is_http1 = request.version() < http::Version::HTTP_2;
+            let mut response = accept(&context, request).await;
+            // A client must not reuse a connection that the shutdown is about to close. HTTP/2 has GOAWAY for that.
+            if is_http1 && context.api.core.lifecycle().is_draining() {
+                response.headers_mut().entry(http::header::CONNECTION).or_insert(http::HeaderValue::from_static("close"));
+            }
+            Ok::<_, Infallible>(response)
+        }
     });
     let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), service).into_owned();
     if let Err(error) = watcher.watch(connection).await {

@@ -145,6 +145,8 @@ pub struct Config {
     pub disable_linearizable_reads: bool,
     /// Setting `max_concurrent_requests`; zero for the default.
     pub max_concurrent_requests: u64,
+    /// Setting `drain_time`.
+    pub drain_time: Ttl,
     /// Setting `memory_limit`, in bytes.
     pub memory_limit: Option<u64>,
     /// `memory_limit` and the limit of the container, combined when a server starts.
@@ -193,6 +195,7 @@ impl Default for Config {
             disable_clustering: false,
             disable_linearizable_reads: false,
             max_concurrent_requests: 0,
+            drain_time: Ttl(3),
             memory_limit: None,
             memory: MemoryBudget::default(),
             plugins: coffer_plugin::HostConfig::default(),

@@ -7,7 +7,10 @@ use crate::server::kubernetes_api::KubernetesApi;
 use crate::server::memory;
 use coffer_config_file::{Stanza, StanzaReader, fill_address};
 use coffer_core::base::KmsLibrary;
-use coffer_types::parse_lenient_bool;
+use coffer_types::{Ttl, parse_lenient_bool};
+
+/// Half of the time after which the package's unit kills a server.
+const DRAIN_TIME_MAX: Ttl = Ttl(30);
 
 /// Adds the settings of a file to `config`.
 ///
@@ -38,6 +41,7 @@ pub fn merge(config: &mut Config, file: &str, root: &Stanza) -> Result<(), Confi
     put(&mut config.disable_clustering, fields.flag("disable_clustering")?);
     put(&mut config.disable_linearizable_reads, fields.flag("disable_linearizable_reads")?);
     put(&mut config.max_concurrent_requests, fields.number("max_concurrent_requests")?);
+    put(&mut config.drain_time, fields.ttl("drain_time")?);
     set(&mut config.memory_limit, memory_limit(&mut fields, file, root)?);
     for name in fields.texts("enable_unauthenticated_access")? {
         match name.as_str() {
@@ -243,6 +247,12 @@ pub fn environment(config: &mut Config, env: &dyn Fn(&str) -> Option<String>) ->
     }
     set(&mut config.cluster_addr, address("VAULT_CLUSTER_ADDR")?);
     set(&mut config.site_addr, address("COFFER_SITE_ADDR")?);
+    if let Some(text) = env("COFFER_DRAIN_TIME") {
+        config.drain_time = Ttl::parse(&text).map_err(|_| ConfigError::whole("COFFER_DRAIN_TIME must be a duration, such as 3s"))?;
+    }
+    if config.drain_time > DRAIN_TIME_MAX {
+        return Err(ConfigError::whole(format!("drain_time is {}, the limit is {DRAIN_TIME_MAX}", config.drain_time)));
+    }
     if let Some(level) = env("VAULT_LOG_LEVEL") {
         config.log.set_level("VAULT_LOG_LEVEL", &level)?;
     }

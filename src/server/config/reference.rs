@@ -68,6 +68,11 @@ pub const STANZAS: &[StanzaKeys] = &[
                 "Short requests that run at the same time, while others [queue](../concepts/overload.md). 0: 64 for each core",
             ),
             key(
+                "drain_time",
+                "3s",
+                "Time for which a node [keeps serving](../tasks/autopilot.md#stop-a-node) after SIGTERM, while its probes fail. At most 30s. `COFFER_DRAIN_TIME`",
+            ),
+            key(
                 "memory_limit",
                 "",
                 "[Memory](sizing.md#memory) that caches and buffers are sized for, at least `256MiB`. Default and maximum: the limit of the container",
@@ -179,6 +184,12 @@ pub const STANZAS: &[StanzaKeys] = &[
                 "retry_join_as_non_voter",
                 "false",
                 "Joins the cluster as a learner, which replicates and does not vote. `VAULT_RAFT_RETRY_JOIN_AS_NON_VOTER`",
+            ),
+            key("autopilot_redundancy_zone", "", "One node of each [zone](../tasks/autopilot.md#zones) votes. At most 128 bytes"),
+            key(
+                "autopilot_upgrade_version",
+                "",
+                "Nodes with the highest [version](../tasks/autopilot.md#replace-all-machines) take the votes. At most 128 bytes",
             ),
             key("disable_clustering", "false", "As at the top level, for `file` and `inmem`"),
             key("performance_multiplier", "1", "Multiplies heartbeat and election timeouts, for slow networks. At most 10"),

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use super::{Config, ConfigError};
 use coffer_config_file::{Stanza, StanzaReader, read_text};
 use coffer_core::node::seal::join::JoinTarget;
+use coffer_raft::Placement;
 
 /// Type of the stanza.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,6 +34,8 @@ pub struct StorageConfig {
     pub retry_join: Vec<JoinTarget>,
     /// Whether this node joins as a non-voter.
     pub joins_without_vote: bool,
+    /// `autopilot_redundancy_zone` and `autopilot_upgrade_version`.
+    pub placement: Placement,
     /// Performance multiplier: 1 is the fastest failover, 5 is Vault's default.
     pub performance_multiplier: u64,
     /// Whether the active node serves reads under its leader lease, without confirming its leadership.
@@ -52,6 +55,7 @@ impl StorageConfig {
             node_id: None,
             retry_join: Vec::new(),
             joins_without_vote: false,
+            placement: Placement::default(),
             performance_multiplier: 1,
             lease_reads: false,
             snapshot_threshold: None,
@@ -87,7 +91,12 @@ pub fn read(config: &mut Config, file: &str, block: &Stanza) -> Result<StorageCo
         fields.finish(&mut config.warnings);
         return Ok(StorageConfig::new(kind, path));
     }
+    let limit = format!("a text of at most {} bytes", Placement::BYTES_MAX);
+    let mut short_text = |name| {
+        fields.known_text(name, |text| (text.len() <= Placement::BYTES_MAX).then(|| text.to_owned()), &limit).map(Option::unwrap_or_default)
+    };
     let mut storage = StorageConfig {
+        placement: Placement { zone: short_text("autopilot_redundancy_zone")?, version: short_text("autopilot_upgrade_version")? },
         node_id: fields.text("node_id")?,
         joins_without_vote: fields.flag("retry_join_as_non_voter")?.unwrap_or(false),
         performance_multiplier: fields.number("performance_multiplier")?.filter(|n| *n > 0).unwrap_or(1),

@@ -77,9 +77,10 @@ const KEYS: &[Keys] = &[
     Keys {
         title: "storage \"raft\"",
         text: "storage \"raft\" { path = \"/d\"\n$ }",
-        works: "node_id path performance_multiplier retry_join_as_non_voter snapshot_threshold trailing_logs",
+        works: "autopilot_redundancy_zone autopilot_upgrade_version node_id path performance_multiplier retry_join_as_non_voter \
+                snapshot_threshold trailing_logs",
         refused: &["disable_clustering = true", "max_entry_size = 1024"],
-        harmless: "autopilot_reconcile_interval autopilot_redundancy_zone autopilot_update_interval autopilot_upgrade_version \
+        harmless: "autopilot_reconcile_interval autopilot_update_interval \
                    max_entry_size max_mount_and_namespace_table_entry_size raft_log_verification_interval raft_log_verifier_enabled raft_wal \
                    snapshot_interval",
     },

@@ -79,7 +79,8 @@ mod tests {
     #[test]
     fn the_report_names_nodes_with_newer_data_and_running_nodes() {
         let peer = |name: &str| {
-            let member = Member { name: name.to_owned(), cluster_addr: format!("{name}:8201"), api_addr: String::new() };
+            let member =
+                Member { name: name.to_owned(), cluster_addr: format!("{name}:8201"), api_addr: String::new(), ..Default::default() };
             Peer { id: NodeId::of_name(name), member, is_voter: true }
         };
         let remains = StoppedNodeState { last: (Term(7), Index(40)), committed: Index(39), members: vec![peer("a"), peer("b"), peer("c")] };

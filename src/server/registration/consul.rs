@@ -8,7 +8,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value, json};
 
 use super::{Registry, RegistryClient};
-use coffer_core::node::health::HealthKind;
+use coffer_core::node::health::{HealthKind, NodeHealth};
 use coffer_types::Secret;
 
 /// Configuration of the registration.
@@ -106,6 +106,7 @@ fn check(now: HealthKind) -> (&'static str, &'static str) {
         HealthKind::Unhealthy => ("warning", "this node is a standby without an active node"),
         HealthKind::Unaudited => ("critical", "all audit devices have failed"),
         HealthKind::Closed => ("critical", "the cluster is a DR secondary, is in its initial sync, or was replaced by another primary"),
+        HealthKind::Draining => ("critical", "this node is about to stop"),
         HealthKind::Sealed => ("critical", "Vault Sealed"),
         HealthKind::Removed => ("critical", "this node was removed from its cluster"),
         HealthKind::Uninitialized => ("critical", "the cluster is not initialized"),
@@ -122,8 +123,8 @@ impl Registry for ConsulRegistry {
         self.settings.check_timeout / 2
     }
 
-    fn update(&self, last_reported: Option<HealthKind>, now: HealthKind) -> Result<(), String> {
-        if last_reported.is_some_and(|last_reported| tags(last_reported, &[]) == tags(now, &[])) {
+    fn update(&self, last_reported: Option<NodeHealth>, NodeHealth { kind: now, .. }: NodeHealth) -> Result<(), String> {
+        if last_reported.is_some_and(|last_reported| tags(last_reported.kind, &[]) == tags(now, &[])) {
             let (status, output) = check(now);
             let path = format!("/v1/agent/check/update/{}", encoded(&self.check_id()));
             return self.send(&path, &json!({ "Status": status, "Output": output }));

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::Registry;
 use crate::server::kubernetes_api::KubernetesApi;
-use coffer_core::node::health::HealthKind;
+use coffer_core::node::health::{HealthKind, NodeHealth};
 use coffer_types::API_VERSION;
 
 /// Interval at which the labels are set again, in case they were changed.
@@ -32,10 +32,10 @@ impl Kubernetes {
 }
 
 /// Returns all labels for a state of the node.
-fn labels(now: HealthKind) -> Value {
+fn labels(NodeHealth { kind: now, leads_dr_secondary }: NodeHealth) -> Value {
     let is_sealed = matches!(now, HealthKind::Uninitialized | HealthKind::Removed | HealthKind::Sealed);
     json!({
-        "vault-active": (now == HealthKind::Active).to_string(),
+        "vault-active": (now == HealthKind::Active || leads_dr_secondary).to_string(),
         "vault-initialized": (now != HealthKind::Uninitialized).to_string(),
         "vault-perf-standby": "false",
         "vault-sealed": is_sealed.to_string(),
@@ -52,13 +52,13 @@ impl Registry for Kubernetes {
         REPEAT
     }
 
-    fn update(&self, _: Option<HealthKind>, now: HealthKind) -> Result<(), String> {
+    fn update(&self, _: Option<NodeHealth>, now: NodeHealth) -> Result<(), String> {
         self.patch(&labels(now))
     }
 
     /// Returns the labels of a stopped node, as Vault sets them.
     fn deregister(&self) -> Result<(), String> {
-        self.patch(&labels(HealthKind::Uninitialized))
+        self.patch(&labels(HealthKind::Uninitialized.into()))
     }
 }
 
@@ -73,7 +73,7 @@ mod tests {
         let pod = |api| Kubernetes { api, namespace: "ns".into(), pod_name: "vault-0".into() };
         let labels = |body: &str| serde_json::from_str::<Value>(body).unwrap()["metadata"]["labels"].clone();
         let (api, serving) = api_server(account.path(), "200 OK", "{}".into());
-        pod(api).update(None, HealthKind::Active).unwrap();
+        pod(api).update(None, NodeHealth { kind: HealthKind::Closed, leads_dr_secondary: true }).unwrap();
         let (head, body) = serving.join().unwrap();
         assert!(head.starts_with("PATCH /api/v1/namespaces/ns/pods/vault-0 HTTP/1.1\r\n"), "{head}");
         let head = head.to_lowercase();

@@ -15,8 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use endpoint::RegistryClient;
 
-use coffer_core::node::health::HealthKind;
-use coffer_core::{Core, NodeState};
+use coffer_core::node::health::NodeHealth;
 use coffer_pool::run_blocking;
 use coffer_telemetry::LogRateLimit;
 use coffer_types::Backoff;
@@ -39,7 +38,7 @@ pub trait Registry: Send + Sync + 'static {
     ///
     /// # Errors
     /// With a text for the operator.
-    fn update(&self, last_reported: Option<HealthKind>, now: HealthKind) -> Result<(), String>;
+    fn update(&self, last_reported: Option<NodeHealth>, now: NodeHealth) -> Result<(), String>;
     /// Deregisters this node, which is shutting down.
     ///
     /// # Errors
@@ -48,22 +47,11 @@ pub trait Registry: Send + Sync + 'static {
 }
 
 /// Keeps `registry` up to date until `stop`.
-pub async fn run(registry: Arc<dyn Registry>, core: Arc<Core>, stop: CancellationToken) {
-    let node_state = core.lifecycle().follow_node_state();
-    keep(registry, move || core.health_kind(), node_state, stop).await;
-}
-
-async fn keep(
-    registry: Arc<dyn Registry>,
-    health: impl Fn() -> HealthKind,
-    mut node_state: watch::Receiver<NodeState>,
-    stop: CancellationToken,
-) {
+pub async fn run(registry: Arc<dyn Registry>, mut health: watch::Receiver<NodeHealth>, stop: CancellationToken) {
     let name = registry.name();
     let (mut last_reported, mut backoff, log_limit) = (None, RETRY_BACKOFF, LogRateLimit::default());
     loop {
-        node_state.borrow_and_update();
-        let (now, to) = (health(), registry.clone());
+        let (now, to) = (*health.borrow_and_update(), registry.clone());
         let result = run_blocking(move || to.update(last_reported, now)).await.map_err(|error| error.to_string()).flatten();
         gauge!(UP_TO_DATE, "registry" => name).set(f64::from(u8::from(result.is_ok())));
         let pause = match result {
@@ -86,7 +74,7 @@ async fn keep(
         tokio::select! {
             () = stop.cancelled() => break,
             () = tokio::time::sleep(pause) => {}
-            Ok(()) = node_state.changed() => {}
+            Ok(()) = health.changed() => {}
         }
     }
     let left = tokio::time::timeout(DEREGISTER_TIMEOUT, run_blocking(move || registry.deregister())).await;
@@ -102,10 +90,11 @@ mod tests {
     use parking_lot::Mutex;
 
     use super::*;
+    use coffer_core::node::health::HealthKind;
 
     /// Fails the first call. Records all updates, and whether each was new.
     #[derive(Default)]
-    struct FlakyRegistry(Mutex<Vec<(Option<HealthKind>, Option<HealthKind>)>>);
+    struct FlakyRegistry(Mutex<Vec<(Option<NodeHealth>, Option<NodeHealth>)>>);
 
     impl Registry for FlakyRegistry {
         fn name(&self) -> &'static str {
@@ -114,7 +103,7 @@ mod tests {
         fn refresh_interval(&self) -> Duration {
             Duration::from_secs(3600)
         }
-        fn update(&self, last_reported: Option<HealthKind>, now: HealthKind) -> Result<(), String> {
+        fn update(&self, last_reported: Option<NodeHealth>, now: NodeHealth) -> Result<(), String> {
             let mut updates = self.0.lock();
             updates.push((last_reported, Some(now)));
             if updates.len() == 1 { Err("not today".to_owned()) } else { Ok(()) }
@@ -128,10 +117,8 @@ mod tests {
     #[tokio::test]
     async fn updates_are_retried_until_they_succeed_and_shutdown_deregisters() {
         let (registry, stop) = (Arc::new(FlakyRegistry::default()), CancellationToken::new());
-        let node_state = watch::Sender::new(NodeState::Sealed);
-        let of = node_state.subscribe();
-        let health = move || HealthKind::of(&of.borrow(), false, false);
-        let keeping = tokio::spawn(keep(registry.clone(), health, node_state.subscribe(), stop.clone()));
+        let health = watch::Sender::new(HealthKind::Sealed.into());
+        let keeping = tokio::spawn(run(registry.clone(), health.subscribe(), stop.clone()));
         let updates = async |count: usize| {
             let limit = Instant::now() + Duration::from_secs(20);
             while registry.0.lock().len() < count {
@@ -140,11 +127,11 @@ mod tests {
             }
         };
         updates(2).await;
-        node_state.send_replace(NodeState::Active);
+        health.send_replace(HealthKind::Active.into());
         updates(3).await;
         stop.cancel();
         keeping.await.unwrap();
-        let (sealed, active) = (Some(HealthKind::Sealed), Some(HealthKind::Active));
+        let (sealed, active) = (Some(HealthKind::Sealed.into()), Some(HealthKind::Active.into()));
         assert_eq!(*registry.0.lock(), [(None, sealed), (None, sealed), (sealed, active), (None, None)]);
     }
 }

@@ -194,7 +194,7 @@ impl Cluster {
             raft: raft.clone(),
             link: link.clone(),
             clock: Arc::new(SystemClock),
-            me: Member { name: "n".to_owned(), cluster_addr: "n:2".to_owned(), api_addr: "http://n:1".to_owned() },
+            me: Member { name: "n".to_owned(), cluster_addr: "n:2".to_owned(), api_addr: "http://n:1".to_owned(), ..Default::default() },
             role_key: RowKey::node("role"),
             keep: RetentionPolicy::default(),
         };

@@ -24,7 +24,7 @@ use super::network::transport::{Receiver, Transport};
 use super::proposals::{Proposals, RaftStopped};
 use super::types::{MemberInfo, Payload, Types};
 use super::{
-    ClockStanding, CommitError, Consensus, Echoes, Member, MembershipError, PeerContacts, RaftStatus, StabilizationTime, StaleReadError,
+    ClockStanding, CommitError, Consensus, Echoes, Member, MembershipError, PeerContacts, RaftStatus, StaleReadError, VoterSettingsSource,
     membership, metrics,
 };
 use coffer_pool::run_blocking;
@@ -54,7 +54,7 @@ pub struct Raft {
     status: watch::Receiver<RaftStatus>,
     unrecovered_writes: watch::Receiver<Option<u64>>,
     clock_report: watch::Receiver<ClockReport>,
-    stabilization_time: Arc<OnceLock<StabilizationTime>>,
+    voter_settings: Arc<OnceLock<VoterSettingsSource>>,
     closing: Arc<AtomicBool>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
 }
@@ -71,7 +71,7 @@ impl Raft {
         status: watch::Receiver<RaftStatus>,
         unrecovered_writes: watch::Receiver<Option<u64>>,
         clock_report: watch::Receiver<ClockReport>,
-        stabilization_time: Arc<OnceLock<StabilizationTime>>,
+        voter_settings: Arc<OnceLock<VoterSettingsSource>>,
         closing: Arc<AtomicBool>,
         tasks: Vec<JoinHandle<()>>,
     ) -> Self {
@@ -89,7 +89,7 @@ impl Raft {
             status,
             unrecovered_writes,
             clock_report,
-            stabilization_time,
+            voter_settings,
             closing,
             tasks: Mutex::new(tasks),
         }
@@ -230,8 +230,8 @@ impl Consensus for Raft {
         *self.unrecovered_writes.borrow()
     }
 
-    fn set_stabilization_time(&self, source: StabilizationTime) {
-        self.stabilization_time.get_or_init(|| source);
+    fn set_voter_settings(&self, source: VoterSettingsSource) {
+        self.voter_settings.get_or_init(|| source);
     }
 
     fn clock_standing(&self) -> ClockStanding {

@@ -42,7 +42,8 @@ pub use fatal::simulated;
 pub use handle::Raft;
 pub use log::disk;
 pub use log::writer::LogCounts;
-pub use membership::promotion::StabilizationTime;
+pub use membership::promotion::{VoterSettings, VoterSettingsSource};
+pub use membership::voters::{Placement, UpgradePhase, Voting};
 pub use network::contact::{PeerContact, PeerContacts};
 pub use network::transport;
 pub use recovery::{StoppedNodeState, inspect, recover_as_only_member};
@@ -63,6 +64,9 @@ pub struct Member {
     pub cluster_addr: String,
     /// URL of its API listener.
     pub api_addr: String,
+    /// Its zone and its upgrade version.
+    #[serde(default, skip_serializing_if = "Placement::is_empty")]
+    pub placement: Placement,
 }
 
 /// One row of `operator raft list-peers`.
@@ -95,7 +99,7 @@ pub struct RaftStatus {
     pub peers: Vec<Peer>,
     /// Whether this node was removed from the group.
     pub is_removed: bool,
-    /// While this node leads with slow connections, a full disk or a wrong clock: the voter that should lead instead.
+    /// While this node leads with slow connections, a full disk, a wrong clock or a former upgrade version: the voter that should lead instead.
     pub transfer_target: Option<NodeId>,
     /// Whether a change of voters is between its two entries. Then only voters of both sets are shown as voters, and others may still be
     /// part of one quorum.
@@ -103,6 +107,8 @@ pub struct RaftStatus {
     /// Whether this node belongs to no group yet, or still lacks entries that were committed when it joined. Until then, the other fields
     /// may describe an earlier member with the same name.
     pub is_joining: bool,
+    /// While this node leads members with a [`Placement`]: the state of the choice of voters.
+    pub voting: Option<Voting>,
 }
 
 /// First and last entries of the log and the state, from one version of openraft's metrics.
@@ -221,8 +227,8 @@ pub trait Consensus: Send + Sync + 'static {
     fn set_sealed(&self, is_sealed: bool) {
         let _ = is_sealed;
     }
-    /// Sets the source of the time for which a learner must respond before it becomes a voter. Only the first call has an effect.
-    fn set_stabilization_time(&self, source: StabilizationTime) {
+    /// Sets the source of the settings by which a leader chooses the voters. Only the first call has an effect.
+    fn set_voter_settings(&self, source: VoterSettingsSource) {
         drop(source);
     }
 

@@ -281,7 +281,7 @@ pub async fn start(
         lease: options.election_timeout.1,
         step: options.heartbeat_interval / 2,
     };
-    let stabilization_time = Arc::new(OnceLock::new());
+    let voter_settings = Arc::new(OnceLock::new());
     let (status, watching) = watcher::spawn(
         raft.clone(),
         options.node_id,
@@ -294,7 +294,7 @@ pub async fn start(
         round_trips.clone(),
         leader_last_seen,
         addresses.clone(),
-        stabilization_time.clone(),
+        voter_settings.clone(),
     );
     let (member, api_hosts, folder) = (options.member.clone(), options.api_hosts.clone(), options.folder.clone());
     let guard = tokio::spawn(release_gate.clone().raise_guard(options.disk.clone(), folder.clone(), last_applied.clone()));
@@ -346,7 +346,7 @@ pub async fn start(
         status,
         unrecovered_writes,
         clock_report,
-        stabilization_time,
+        voter_settings,
         closing,
         tasks,
     ))

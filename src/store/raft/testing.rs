@@ -202,7 +202,7 @@ pub struct Group {
 }
 
 pub fn member(id: NodeId) -> Member {
-    Member { name: format!("node-{}", id.0), cluster_addr: format!("node-{}:8201", id.0), api_addr: String::new() }
+    Member { name: format!("node-{}", id.0), cluster_addr: format!("node-{}:8201", id.0), api_addr: String::new(), ..Default::default() }
 }
 
 pub fn options(id: NodeId, folder: &Path) -> RaftConfig {

@@ -622,7 +622,8 @@ async fn a_learner_votes_after_the_stabilization_time() {
     let time = Arc::new(Mutex::new(Duration::from_secs(3600)));
     for node in &group.nodes {
         let time = time.clone();
-        node.raft().set_stabilization_time(Box::new(move || Some(*time.lock())));
+        node.raft()
+            .set_voter_settings(Box::new(move || Some(super::VoterSettings { stabilization_time: *time.lock(), ..Default::default() })));
     }
     let leader = group.leader(None).await;
     group.add_node(NodeId(4), StateLocation::Memory).await;

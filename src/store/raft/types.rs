@@ -54,7 +54,7 @@ pub struct ApplyResponse {
 pub struct MemberInfo {
     /// Name and addresses.
     pub member: Member,
-    /// The leader makes the member a voter as soon as it has caught up. Stored in the membership, so it survives a change of leader.
+    /// Whether the leader may make the member a voter. Stored in the membership, so it survives a change of leader.
     pub wants_vote: bool,
 }
 

@@ -91,7 +91,8 @@ impl Node {
         // The disk may be new.
         fs::create_dir_all(self.folder()).unwrap();
         let mut command = self.process.command(&self.program);
-        command.without_cloud().envs(self.env.iter().cloned()).current_dir(self.folder());
+        // No load balancer needs the time to notice a stop.
+        command.without_cloud().env("COFFER_DRAIN_TIME", "0").envs(self.env.iter().cloned()).current_dir(self.folder());
         self.process.start(command.arg(subcommand).arg(format!("-config={}", self.config.display())));
     }
 

@@ -20,6 +20,7 @@ mod durability;
 mod failing_primary;
 mod health_signals;
 mod heavy {
+    mod autopilot;
     mod fan_out;
     mod far_behind;
     mod gates;

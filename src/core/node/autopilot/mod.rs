@@ -1,8 +1,9 @@
 //! Autopilot: health of the cluster's nodes, measured by the active node. It removes dead nodes, if an operator enables that.
 //!
-//! Not here: the API (`api::raft`), response times of peers and promotion of learners (`raft`).
+//! Not here: the API (`api::raft`), response times of peers and the choice of voters (`raft`).
 
 mod dead_servers;
+mod placements;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,7 +16,7 @@ use serde_json::{Map, Value, json};
 
 use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError, keys};
 use coffer_barrier::{BarrierError, Txn};
-use coffer_raft::{Peer, PeerContact, PeerContacts, RaftStatus};
+use coffer_raft::{Peer, PeerContact, PeerContacts, RaftStatus, VoterSettings};
 use coffer_rules::{CatchUpMeter, LogSample};
 use coffer_types::{API_VERSION, NodeId, Timestamp, Ttl, go_duration};
 use dead_servers::{DeadServerDetector, Observation};
@@ -47,14 +48,18 @@ pub fn settings(txn: &mut Txn) -> Result<Map<String, Value>, BarrierError> {
     }))
 }
 
-/// Returns `server_stabilization_time`; `None` if this node can't read the stored settings, because it is sealed.
-fn stabilization_time(ctx: &NodeContext) -> Option<Duration> {
+/// Returns the settings that decide who votes; `None` if this node can't read the stored ones, because it is sealed.
+fn voter_settings(ctx: &NodeContext) -> Option<VoterSettings> {
     if ctx.store.get(&keys::autopilot()).ok()?.is_none() {
-        return Some(Duration::ZERO);
+        return Some(VoterSettings::default());
     }
     let settings = settings(&mut ctx.begin().ok()?).ok()?;
     let time = settings.get("server_stabilization_time").and_then(Value::as_str).and_then(|text| Ttl::parse(text).ok());
-    Some(time.unwrap_or(Ttl::ZERO).duration())
+    Some(VoterSettings {
+        stabilization_time: time.unwrap_or(Ttl::ZERO).duration(),
+        last_contact_threshold: Thresholds::of(&settings).last_contact,
+        migrates: settings.get("disable_upgrade_migration") != Some(&Value::Bool(true)),
+    })
 }
 
 /// Limits beyond which a node is unhealthy.
@@ -133,7 +138,7 @@ impl Autopilot {
     pub fn new(ctx: Arc<NodeContext>) -> Arc<Self> {
         // The context owns the log, so a strong reference would be a cycle.
         let weak = Arc::downgrade(&ctx);
-        ctx.raft.set_stabilization_time(Box::new(move || stabilization_time(&*weak.upgrade()?)));
+        ctx.raft.set_voter_settings(Box::new(move || voter_settings(&*weak.upgrade()?)));
         Arc::new(Self { ctx, seen: Mutex::default(), catch_up: Mutex::default(), task: BackgroundTask::default() })
     }
 
@@ -253,14 +258,18 @@ fn shown(servers: &[(Server, Timestamp)], raft: &RaftStatus) -> Value {
     let all: Vec<Server> = servers.iter().map(|(server, _)| server.clone()).collect();
     let each: Map<String, Value> =
         servers.iter().map(|(server, since)| (server.peer.member.name.clone(), server_shown(server, *since, raft))).collect();
-    json!({
+    let mut state = json!({
         "healthy": all.iter().all(|server| server.is_healthy),
         "failure_tolerance": failure_tolerance(&all),
         "leader": raft.leader_peer().map_or("", |peer| peer.member.name.as_str()),
         "voters": names(true),
         "non_voters": names(false),
         "servers": each,
-    })
+    });
+    if let Some(voting) = &raft.voting {
+        placements::describe(&mut state, &all, voting);
+    }
+    state
 }
 
 fn server_shown(server: &Server, since: Timestamp, raft: &RaftStatus) -> Value {

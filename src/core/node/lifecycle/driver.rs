@@ -3,7 +3,7 @@
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -43,6 +43,7 @@ pub struct Lifecycle {
     rest: Mutex<(u64, Option<Instant>)>,
     look: Notify,
     states: AtomicU64,
+    is_draining: AtomicBool,
 }
 
 impl fmt::Debug for Lifecycle {
@@ -67,6 +68,7 @@ impl Lifecycle {
             rest: Mutex::default(),
             look: Notify::new(),
             states: AtomicU64::new(0),
+            is_draining: AtomicBool::new(false),
         })
     }
 
@@ -127,6 +129,20 @@ impl Lifecycle {
         metrics::counter!(super::metrics::STEP_DOWNS).increment(1);
         tracing::warn!("stepping down");
         self.reevaluate();
+    }
+
+    /// Announces a shutdown: probes fail, and another voter takes over. The node keeps serving.
+    pub fn drain(&self) {
+        self.is_draining.store(true, Ordering::Relaxed);
+        let raft = self.ctx.raft.status().borrow().clone();
+        if self.node_state() == NodeState::Active && raft.peers.iter().any(|peer| peer.is_voter && peer.id != raft.id) {
+            self.step_down();
+        }
+    }
+
+    /// Reports whether [`Self::drain`] was called.
+    pub fn is_draining(&self) -> bool {
+        self.is_draining.load(Ordering::Relaxed)
     }
 
     /// Runs until `shutdown`, then stops the services and transfers leadership.

@@ -52,6 +52,7 @@ pub struct NodeConditions {
 
 /// Events.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[expect(clippy::large_enum_variant, reason = "events are rare, and none is stored")]
 pub enum Event {
     /// The situation has changed.
     Observed(NodeConditions),

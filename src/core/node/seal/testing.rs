@@ -63,7 +63,8 @@ impl JoinClient for Net {
         let response = if path.ends_with("challenge") {
             joins.challenge(&name)
         } else {
-            let member = Member { name: name.clone(), cluster_addr: text("cluster_addr"), api_addr: text("api_addr") };
+            let member =
+                Member { name: name.clone(), cluster_addr: text("cluster_addr"), api_addr: text("api_addr"), ..Default::default() };
             joins.answer(&name, &text("answer"), member, true, Clock::now(&SystemClock)).await
         };
         let response = response.map_err(|error| error.to_string())?;
@@ -151,7 +152,7 @@ impl Node {
         ));
         let seal = Seal::new(SealParts {
             context: ctx.clone(),
-            me: Member { name: name.into(), cluster_addr: format!("{name}:8201"), api_addr: name.into() },
+            me: Member { name: name.into(), cluster_addr: format!("{name}:8201"), api_addr: name.into(), ..Default::default() },
             identity: Arc::new(NodeIdentity::in_memory()),
             cluster_name: Some("test".into()),
             first_rows: Arc::new(Rows),

@@ -435,7 +435,8 @@ async fn an_answer_of_a_stranger_is_refused() {
     let leader = Node::new(&net, "a");
     let answer = leader.init(1, 1).await;
     leader.unseal_all(&answer.keys).await;
-    let member = |addr: &str| coffer_raft::Member { name: "x".into(), cluster_addr: addr.into(), api_addr: String::new() };
+    let member =
+        |addr: &str| coffer_raft::Member { name: "x".into(), cluster_addr: addr.into(), api_addr: String::new(), ..Default::default() };
     let mut texts = vec![leader.joins.challenge("").unwrap_err().to_string()];
     leader.joins.challenge("x").unwrap();
     for (answer, addr) in [("", "x:1"), ("AA==", ""), ("*", "x:1"), ("AA==", "x:1"), ("AA==", "x:1")] {

@@ -41,7 +41,12 @@ impl Node {
         let folder = Arc::new(tempfile::tempdir().unwrap());
         let store = Arc::new(RocksStore::open(RocksOptions::new(folder.path().join("state"))).unwrap());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let member = Member { name: name.into(), cluster_addr: listener.local_addr().unwrap().to_string(), api_addr: String::new() };
+        let member = Member {
+            name: name.into(),
+            cluster_addr: listener.local_addr().unwrap().to_string(),
+            api_addr: String::new(),
+            ..Default::default()
+        };
         let identity = watch::Sender::new(Some(node(ours, name))).subscribe();
         let dialer = Dialer::new(identity.clone());
         let mut options = raft::RaftConfig::new(NodeId::of_name(name), folder.path().join("raft"));

@@ -27,7 +27,7 @@ fn default_of(kind: HealthKind) -> (&'static str, u16) {
         HealthKind::Removed => ("removedcode", 530),
         HealthKind::Sealed => ("sealedcode", 503),
         // A cluster that refuses requests because of audit can't serve clients, like one without an active node.
-        HealthKind::Unhealthy | HealthKind::Unaudited => ("haunhealthycode", 474),
+        HealthKind::Unhealthy | HealthKind::Unaudited | HealthKind::Draining => ("haunhealthycode", 474),
         // Vault's code for a cluster that follows a primary and doesn't serve: load balancers exclude such a node, even if they use
         // standbys.
         HealthKind::Closed => ("drsecondarycode", 472),

@@ -62,6 +62,7 @@ pub fn ready(kind: HealthKind, has_lost_active: bool) -> Readiness {
         HealthKind::Unhealthy => "there is no active node: a majority of the nodes must run, be unsealed, and reach each other",
         HealthKind::Closed => "the cluster is a DR secondary, is in its initial sync, or was replaced by another primary",
         HealthKind::Unaudited => "all audit devices fail, so requests are rejected: the active node's log contains the reasons",
+        HealthKind::Draining => "this node is about to stop",
         HealthKind::Standby | HealthKind::Active if has_lost_active => "requests do not reach the active node",
         HealthKind::Standby | HealthKind::Active => return Readiness::default(),
     })

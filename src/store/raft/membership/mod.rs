@@ -1,6 +1,6 @@
 //! Membership changes, as calls to openraft: join, change of address, removal, leadership transfer.
 //!
-//! A new peer is a learner first. The leader makes it a voter when it has caught up (`promotion`), so a peer that never starts is part of no
+//! A new peer is a learner first. The leader makes it a voter when it has caught up (`voters`), so a peer that never starts is part of no
 //! quorum.
 
 pub(crate) mod announce;
@@ -9,6 +9,7 @@ pub(crate) mod joint_consensus;
 pub(crate) mod locate;
 pub(crate) mod promotion;
 pub(crate) mod removal;
+pub(crate) mod voters;
 pub(crate) mod watcher;
 
 use std::collections::BTreeSet;
@@ -86,11 +87,17 @@ pub async fn relocate(raft: &Core, addresses: &Addresses, id: NodeId, member: Me
     if seat.member == member {
         return Ok(());
     }
-    if id.0 != now.id && has_answered(id.0, patience(raft), &now) && addresses.hint(id.0, &seat.member).is_none() {
+    let has_moved = (&seat.member.cluster_addr, &seat.member.api_addr) != (&member.cluster_addr, &member.api_addr);
+    if has_moved && id.0 != now.id && has_answered(id.0, patience(raft), &now) && addresses.hint(id.0, &seat.member).is_none() {
         let text = format!("the node at {1} is already called {0:?}: node names must be unique", member.name, seat.member.cluster_addr);
         return Err(MembershipError::Busy(text));
     }
-    tracing::info!(node = member.name, cluster_addr = member.cluster_addr, api_addr = member.api_addr, "the address of a member changed");
+    tracing::info!(
+        node = member.name,
+        cluster_addr = member.cluster_addr,
+        api_addr = member.api_addr,
+        "the address or the placement of a member changed"
+    );
     let seat = MemberInfo { member, ..seat };
     change_members(raft, |_| ChangeMembers::SetNodes([(id.0, seat.clone())].into()), true).await
 }
@@ -139,6 +146,11 @@ async fn not_halfway(raft: &Core) -> Result<(), MembershipError> {
 /// Reports whether a change of voters is between its two entries.
 pub fn is_joint(now: &RaftMetrics<Types>) -> bool {
     now.membership_config.membership().get_joint_config().len() > 1
+}
+
+/// Reports whether a member has a zone or an upgrade version.
+fn has_placements(now: &RaftMetrics<Types>) -> bool {
+    now.membership_config.membership().nodes().any(|(_, seat)| !seat.member.placement.is_empty())
 }
 
 /// Reports whether the newest membership is committed. Otherwise the next leader may return to the one before.

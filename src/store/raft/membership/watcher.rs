@@ -1,4 +1,4 @@
-//! Watches openraft's metrics: publishes this node's status, promotes learners that have caught up to voters, and stops the process when
+//! Watches openraft's metrics: publishes this node's status, changes the voters, and stops the process when
 //! openraft has died. The metrics don't contain that state, but their channel closes.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,9 +16,10 @@ use tokio::task::JoinHandle;
 
 use super::catch_up::CatchUp;
 use super::joint_consensus::StalledChangeDetector;
-use super::promotion::{Promotions, StabilizationTime};
+use super::promotion::{Promotions, VoterSettingsSource};
 use super::removal::RemovalNotice;
-use super::{is_committed, is_joint, unchanged_since};
+use super::voters::Step;
+use super::{has_placements, is_committed, is_joint, unchanged_since};
 use crate::apply::adapter::StateMachine;
 use crate::config::LOAD_ENTRIES;
 use crate::fatal::stop_process;
@@ -57,7 +58,7 @@ pub fn spawn(
     round_trips: RoundTrips,
     leader_last_seen: Arc<LeaderLastSeen>,
     addresses: Addresses,
-    stabilization_time: Arc<OnceLock<StabilizationTime>>,
+    voter_settings: Arc<OnceLock<VoterSettingsSource>>,
 ) -> (watch::Receiver<RaftStatus>, JoinHandle<()>) {
     // A node that was a member and is missing in the membership was removed. Before it was a member, it is joining.
     let was_member = folder.join(MEMBER).exists();
@@ -84,7 +85,7 @@ pub fn spawn(
         round_trips,
         leader_last_seen,
         addresses,
-        stabilization_time,
+        voter_settings,
     );
     let task = tokio::spawn(watching);
     (status, task)
@@ -107,11 +108,11 @@ async fn watch_metrics(
     round_trips: RoundTrips,
     leader_last_seen: Arc<LeaderLastSeen>,
     addresses: Addresses,
-    stabilization_time: Arc<OnceLock<StabilizationTime>>,
+    voter_settings: Arc<OnceLock<VoterSettingsSource>>,
 ) {
     let (mut changes, mut role_changes) = (raft.metrics(), raft.server_metrics());
     let mut promoting: Option<JoinHandle<()>> = None;
-    let mut promotions = Promotions::new(stabilization_time, lease * LEASES_WITHOUT_QUORUM);
+    let mut promotions = Promotions::new(voter_settings, round_trips.clone(), lease * LEASES_WITHOUT_QUORUM);
     let mut left_over = StalledChangeDetector::default();
     let mut part = ServerState::Learner;
     let mut is_told = false;
@@ -131,7 +132,15 @@ async fn watch_metrics(
         let is_heard = leader_last_seen.elapsed().is_some_and(|ago| ago < lease * SILENT_LEASES_MAX);
         let is_joining = !catch_up.is_covered_by(now.last_applied);
         let mut status = status_of(&now, me, is_leader, is_heard, was_member, removal.is_in_force(&now), is_joining);
-        status.transfer_target = transfer_target.borrow_and_update().filter(|_| is_leader);
+        let (step, voting) = promotions.observe(&now);
+        let (change, successor) = match step {
+            Some(Step::Promote(learner)) => (Some(VoterChange::Promote(learner)), None),
+            Some(Step::Demote(voter)) => (Some(VoterChange::Demote(voter)), None),
+            Some(Step::TransferTo(voter)) => (None, Some(voter)),
+            None => (None, None),
+        };
+        status.transfer_target = successor.or(*transfer_target.borrow_and_update()).filter(|_| is_leader);
+        status.voting = voting;
         if !was_member && !is_joining && status.peers.iter().any(|peer| peer.id == me) {
             was_member = true;
             if let Err(error) = std::fs::write(folder.join(MEMBER), b"") {
@@ -162,9 +171,8 @@ async fn watch_metrics(
             metrics::state_changed(name);
         }
         let is_left_over = left_over.is_stalled(&now, tokio::time::Instant::now());
-        let ripe_learner = promotions.observe(&now);
         if promoting.as_ref().is_none_or(JoinHandle::is_finished) {
-            let next = if is_left_over { Some(VoterChange::Finish) } else { ripe_learner.map(VoterChange::Promote) };
+            let next = if is_left_over { Some(VoterChange::Finish) } else { change };
             promoting = next.map(|next| tokio::spawn(change_voters(raft.clone(), next, *now.membership_config.log_id())));
         }
         let is_under_load = status.applied.0 >= publish.borrow().applied.0.saturating_add(LOAD_ENTRIES as u64);
@@ -231,6 +239,7 @@ fn status_of(
         transfer_target: None,
         is_halfway: is_joint(metrics),
         is_joining,
+        voting: None,
         peers,
     }
 }
@@ -242,30 +251,30 @@ fn has_quorum(metrics: &RaftMetrics<Types>, lease: Duration) -> bool {
 }
 
 /// A change of voters that the leader makes by itself.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 enum VoterChange {
     /// Proposes the second entry of a change that another leader began: the newer set alone.
     Finish,
     /// Makes this learner a voter.
-    Promote(u64),
+    Promote(NodeId),
+    /// Makes this voter a learner.
+    Demote(NodeId),
 }
 
 /// Makes the change if `seen` is still the entry of the newest membership.
 async fn change_voters(raft: openraft::Raft<Types, StateMachine>, next: VoterChange, seen: Option<LogId>) {
-    let (added, keeps_former) = match next {
-        VoterChange::Finish => (BTreeSet::new(), false),
-        VoterChange::Promote(learner) => (BTreeSet::from([learner]), true),
+    let (change, keeps_former) = match next {
+        // With placements, the change may be a demotion. The caller of a removal has got an error, and repeats it.
+        VoterChange::Finish => (ChangeMembers::AddVoterIds(BTreeSet::new()), has_placements(&raft.metrics().borrow_watched())),
+        VoterChange::Promote(learner) => (ChangeMembers::AddVoterIds([learner.0].into()), true),
+        VoterChange::Demote(voter) => (ChangeMembers::RemoveVoters([voter.0].into()), true),
     };
-    match (raft.change_membership_if(ChangeMembers::AddVoterIds(added), keeps_former, [unchanged_since(seen)]).await, next) {
+    match (raft.change_membership_if(change, keeps_former, [unchanged_since(seen)]).await, next) {
         (Ok(_), VoterChange::Finish) => tracing::info!("finished a voter change of a previous leader"),
-        (Ok(_), VoterChange::Promote(learner)) => tracing::info!(peer = %NodeId(learner), "a peer has caught up and became a voter"),
-        (Err(error), next) => {
-            match next {
-                VoterChange::Finish => tracing::warn!(%error, "failed to finish a voter change of a previous leader"),
-                VoterChange::Promote(learner) => {
-                    tracing::warn!(peer = %NodeId(learner), %error, "failed to promote a peer that has caught up to a voter");
-                }
-            }
+        (Ok(_), VoterChange::Promote(peer)) => tracing::info!(%peer, "a peer has caught up and became a voter"),
+        (Ok(_), VoterChange::Demote(peer)) => tracing::info!(%peer, "a peer is no longer a voter, because of its zone or its version"),
+        (Err(error), change) => {
+            tracing::warn!(?change, %error, "failed to change the voters");
             // A leader that is transferring leadership rejects the change at once, and each attempt changes its metrics. Without a pause,
             // this would become a busy loop.
             tokio::time::sleep(PROMOTE_PAUSE).await;

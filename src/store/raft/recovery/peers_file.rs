@@ -78,7 +78,12 @@ mod tests {
     use super::*;
 
     fn peer(name: &str) -> Peer {
-        let member = Member { name: name.to_owned(), cluster_addr: format!("{name}:8201"), api_addr: format!("https://{name}:8200") };
+        let member = Member {
+            name: name.to_owned(),
+            cluster_addr: format!("{name}:8201"),
+            api_addr: format!("https://{name}:8200"),
+            ..Default::default()
+        };
         Peer { id: NodeId::of_name(name), member, is_voter: true }
     }
 

@@ -86,10 +86,11 @@ fn in_go_names(state: &Value) -> Value {
     };
     let renamed = fields.iter().map(|(name, value)| {
         let value = match value {
-            // The keys are ids of nodes.
-            Value::Object(servers) if name == "servers" => {
+            // The keys are ids of nodes, or zones.
+            Value::Object(servers) if name == "servers" || name == "redundancy_zones" => {
                 Value::Object(servers.iter().map(|(id, server)| (id.clone(), in_go_names(server))).collect())
             }
+            upgrade if name == "upgrade_info" => return ("Upgrade".to_owned(), in_go_names(upgrade)),
             other => other.clone(),
         };
         (name.split('_').map(word).collect(), value)
@@ -130,12 +131,18 @@ fn pretty(state: &Map<String, Value>) -> String {
             ("last_term", "Last Term:"),
             ("last_index", "Last Index:"),
             ("version", "Version:"),
+            ("upgrade_version", "Upgrade Version:"),
+            ("redundancy_zone", "Redundancy Zone:"),
             ("node_type", "Node Type:"),
         ] {
             if server.get(name).is_some_and(|value| !value.is_null() && *value != "") {
                 lines.push(format!("      {label:<19}{}", text(&server, name)));
             }
         }
+    }
+    if let Some(upgrade) = state.get("upgrade_info").and_then(Value::as_object) {
+        lines.push("Upgrade Info:".to_owned());
+        lines.push(format!("   Status: {}\n   Target Version: {}", text(upgrade, "status"), text(upgrade, "target_version")));
     }
     lines.join("\n")
 }

@@ -263,6 +263,8 @@ impl Seal {
         let me = self.me();
         let body = json!({
             "server_id": me.name,
+            "redundancy_zone": me.placement.zone,
+            "upgrade_version": me.placement.version,
             "answer": answer,
             "cluster_addr": me.cluster_addr,
             "api_addr": me.api_addr,

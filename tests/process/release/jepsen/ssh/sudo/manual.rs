@@ -116,7 +116,11 @@ fn the_advice_for_two_primaries_works() {
     operator.run("coffer site create -new -admin=admin eu 10.0.1.1; coffer site create us 10.0.2.1");
     operator.run("coffer write sys/replication/config portable=true intended_features=audit");
     operator.run("coffer login -method=userpass username=admin password=@.config/coffer/set-keys/admin-password");
-    let rule = |change: &str| format!("for rule in sport dport; do ssh 10.0.1.1 sudo ip rule {change} $rule 8201 blackhole; done");
+    let rule = |change: &str| {
+        format!(
+            "for host in 10.0.1.1 10.0.2.1; do for end in sport dport; do ssh $host sudo ip rule {change} $end 8201 blackhole; done; done"
+        )
+    };
     operator.run(&rule("add"));
     operator.run("coffer write -site=us sys/replication/performance/secondary/promote force=true");
     let demote = advice_within(&operator, "two_primaries", "eu still accepts writes", "-site=us", TIMEOUT);
