@@ -64,7 +64,7 @@ pub struct Member {
     pub cluster_addr: String,
     /// URL of its API listener.
     pub api_addr: String,
-    /// Its zone and its upgrade version.
+    /// The node's zone and upgrade version.
     #[serde(default, skip_serializing_if = "Placement::is_empty")]
     pub placement: Placement,
 }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use coffer_testkit::cluster::Cluster;
+use coffer_testkit::cluster::performance::{activate, start_primary};
 use coffer_testkit::wait_until;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -129,4 +130,20 @@ fn consul_returns_the_active_node_and_no_sealed_nodes() {
     let at = cluster.nodes[active].port;
     cluster.nodes[active].terminate();
     wait_until("another node is registered as active", TIMEOUT, || matches!(agent.find("active")[..], [next] if next != at));
+}
+
+/// The node stays active, and no probe reaches it.
+#[test]
+fn a_secondary_that_becomes_stale_is_reported_long_before_the_next_refresh() {
+    let (folder, agent) = (tempfile::tempdir().unwrap(), Agent::default());
+    let address = format!("127.0.0.1:{}", agent.start());
+    let stanza =
+        format!("service_registration \"consul\" {{ address = {address:?} token = {TOKEN:?} check_timeout = \"1h\" }}\ndisable_mlock");
+    let secondary = Cluster::start_with(folder.path(), "second", 1, |node| node.configure("disable_mlock", &stanza));
+    let mut primary = start_primary(folder.path());
+    primary.active().put_ok("sys/replication/config", &primary.root, &json!({"max_staleness": "10s"}));
+    activate(primary.active(), &primary.root, &secondary, "second");
+    wait_until("the secondary is registered", TIMEOUT, || agent.find("active").len() == 1);
+    primary.nodes[0].kill();
+    wait_until("the stale secondary is not returned", TIMEOUT, || agent.find("active").is_empty());
 }

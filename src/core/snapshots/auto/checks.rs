@@ -13,7 +13,7 @@ use coffer_pool::run_blocking;
 use coffer_sdk::EngineError;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// A bucket is listed only in one of so many rounds, because its requests cost money.
+/// Number of checks for each listing of a bucket, whose requests cost money.
 const BUCKET_ROUNDS: u64 = 6;
 
 /// The faults of a destination.

@@ -50,13 +50,13 @@ pub enum UpgradePhase {
     Disabled,
     /// Too few members have the highest version.
     AwaitNewVoters,
-    /// They get their votes.
+    /// The new members get their votes.
     Promoting,
-    /// The others lose theirs.
+    /// The old members lose their votes.
     Demoting,
-    /// Of the others, only the leader still votes.
+    /// Of the old members, only the leader still votes.
     LeaderTransfer,
-    /// The others can be removed.
+    /// The old members can be removed.
     AwaitServerRemoval,
 }
 

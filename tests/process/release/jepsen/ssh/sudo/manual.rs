@@ -1,6 +1,7 @@
 //! The tutorial and the runbooks of a set, exactly as printed, on distant hosts with `sshd`.
 
 use std::fs;
+use std::time::Instant;
 
 use crate::support::TIMEOUT;
 use crate::support::advice::{advice, advice_within, ends, quoted};
@@ -48,7 +49,9 @@ fn start_application(operator: &Operator) -> Process {
 fn an_application_gets_no_error_through_the_second_day_of_the_tutorial() {
     let operator = hosts(&[&[1, 2, 3, 4], &[1, 2, 3], &[1, 2, 3, 4, 5, 6]]);
     for block in blocks("three-sites") {
+        let began = Instant::now();
         run(operator.home.path(), &format!("{PRELUDE}{}", block.code), &block.expected_output);
+        eprintln!("{:.1?} for {}", began.elapsed(), block.code.lines().next().unwrap());
     }
     operator.run(quoted(&advice(&operator, "protection_lowered", "lost with their machines"))[0]);
     ends(&operator);
@@ -71,7 +74,7 @@ fn an_application_gets_no_error_through_the_second_day_of_the_tutorial() {
     operator.run(&format!("{KEYS} | {}", page_blocks("runbooks/upgrade", &[])[0]));
     operator.run(&format!("sed -i \"s|file://[^\\\"]*|$(cat seal.key)|\" seal.hcl; {KEYS} | {}", page_blocks("tasks/setup", &[])[1]));
     ends(&operator);
-    operator.run(&format!("{}; cp .config/coffer/set/nodes before", stop("10.0.3.1 10.0.3.2 10.0.3.3")));
+    operator.run(&stop("10.0.3.1 10.0.3.2 10.0.3.3"));
     let replace = quoted(&advice(&operator, "site_unreachable", "ap"))[1].replace("ADDRESS…", "10.0.3.4 10.0.3.5 10.0.3.6");
     operator.run(&replace);
     ends(&operator);
