@@ -280,6 +280,7 @@ if [ $once = yes ]; then
   echo "stopping all sites"
   exit
 fi
+wait_for 60 "automatic failover to be ready again" is_ready
 cat <<END
 All three sites are running. To look around:
 
