@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::AutoSnapshots;
 use super::config::StorageTarget;
+use super::destination::is_in_bucket;
 use super::schedules::Schedule;
 use super::status::{SavedSnapshot, Status};
 use coffer_pool::run_blocking;
@@ -64,7 +65,7 @@ impl AutoSnapshots {
             return run_blocking(move || check_folder(&config.path_prefix, own)).await.ok();
         }
         let is_saving = self.task.lock().is_some() && self.is_responsible(schedule.owner);
-        let Some(newest) = newest.filter(|saved| is_saving && saved.url.starts_with("s3://")) else {
+        let Some(newest) = newest.filter(|saved| is_saving && is_in_bucket(&config, &saved.url)) else {
             return Some(DestinationState::default());
         };
         if !lists_bucket {

@@ -40,6 +40,19 @@ pub trait ObjectStorage: Send + Sync + 'static {
     fn delete(&self, bucket: &Bucket, key: &str) -> Result<(), String>;
 }
 
+/// Reports whether `url` has the bucket and the prefixes of `config`, and not those of its earlier settings.
+pub(super) fn is_in_bucket(config: &AutoConfig, url: &str) -> bool {
+    let StorageTarget::S3(bucket) = &config.storage else { return false };
+    let rest = url.strip_prefix(&format!("s3://{}/{}{}-", bucket.name, folder_of_keys(config), config.file_prefix));
+    rest.and_then(|rest| rest.split_once('-')).is_some_and(|(time, _)| time.len() == DIGITS)
+}
+
+/// Returns the prefix of object keys before the file name.
+fn folder_of_keys(config: &AutoConfig) -> String {
+    let folder = config.path_prefix.trim_matches('/');
+    if folder.is_empty() { String::new() } else { format!("{folder}/") }
+}
+
 /// The destination of one configuration.
 pub struct SnapshotDestination {
     config: AutoConfig,
@@ -79,7 +92,7 @@ impl SnapshotDestination {
                 Ok((format!("file://{}", folder.join(name).display()), bytes))
             }
             StorageTarget::S3(bucket) => {
-                let key = format!("{}{name}", self.folder_of_keys());
+                let key = format!("{}{name}", folder_of_keys(&self.config));
                 let bytes = self.objects.put(bucket, &key, source)?;
                 Ok((format!("s3://{}/{key}", bucket.name), bytes))
             }
@@ -97,7 +110,7 @@ impl SnapshotDestination {
                 Ok(file) => Ok(Box::new(file)),
                 Err(error) => Err(format!("{name}: {error}")),
             },
-            StorageTarget::S3(bucket) => self.objects.get(bucket, &format!("{}{name}", self.folder_of_keys())),
+            StorageTarget::S3(bucket) => self.objects.get(bucket, &format!("{}{name}", folder_of_keys(&self.config))),
         }
     }
 
@@ -116,7 +129,7 @@ impl SnapshotDestination {
                 list_files(Path::new(path_prefix), |name| self.is_own(name)).map_err(|error| format!("{path_prefix}: {error}"))
             }
             StorageTarget::S3(bucket) => {
-                let keys = self.folder_of_keys();
+                let keys = folder_of_keys(&self.config);
                 let mut there = self.objects.list(bucket, &format!("{keys}{}-", self.config.file_prefix))?;
                 there.retain(|object| object.name.strip_prefix(&keys).is_some_and(|name| self.is_own(name)));
                 Ok(there)
@@ -142,12 +155,6 @@ impl SnapshotDestination {
             tracing::info!(name = old.name, "removed an old automated snapshot");
         }
         Ok(retained.iter().map(|file| file.bytes).sum())
-    }
-
-    /// The prefix of object keys before the file name.
-    fn folder_of_keys(&self) -> String {
-        let folder = self.config.path_prefix.trim_matches('/');
-        if folder.is_empty() { String::new() } else { format!("{folder}/") }
     }
 
     fn is_own(&self, name: &str) -> bool {
@@ -220,6 +227,10 @@ mod tests {
         let (ours, theirs) = (place(fields.clone(), "a", "1", &objects), place(fields, "b", "1", &objects));
         let (url, bytes) = theirs.save(Timestamp(1), &mut &b"12345"[..]).unwrap();
         assert!(url.starts_with("s3://b/x/y/vault-snapshot-0000000000001000000-") && bytes == 5, "{url}");
+        assert!(is_in_bucket(&theirs.config, &url));
+        for (now, earlier) in [("s3://b/", "s3://c/"), ("x/y/", "x/"), ("x/y/", "x/y/z/"), ("snapshot-", "snapshot-old-")] {
+            assert!(!is_in_bucket(&theirs.config, &url.replace(now, earlier)), "{earlier}");
+        }
         (2..=3).for_each(|at| drop(ours.save(Timestamp(at), &mut &b"1"[..]).unwrap()));
         assert_eq!(ours.rotate().unwrap(), 1);
         assert_eq!(objects.0.lock().len(), 2);
