@@ -23,8 +23,8 @@ const BYTES_PER_CONNECTION: u64 = 512 * 1024;
 /// Lowest limit for unflushed rows. Smaller memtables result in many small files.
 const UNFLUSHED_BYTES_MIN: usize = 16 * 1024 * 1024;
 
-/// Never returns freed memory to the system, unless `MIMALLOC_PURGE_DELAY` is set. Returning it after the default of one second, and
-/// clearing it again for the next batch, took a tenth of all processor time under load.
+/// Without a memory limit, never returns freed memory to the system, unless `MIMALLOC_PURGE_DELAY` is set. Returning it after the default
+/// of one second, and clearing it again for the next batch, took a tenth of all processor time under load.
 pub fn keep_freed_memory() {
     set_allocator_option(libmimalloc_sys::mi_option_purge_delay, -1);
 }
@@ -38,7 +38,7 @@ fn set_allocator_option(option: libmimalloc_sys::mi_option_t, value: std::ffi::c
 /// The memory that a node may use. The default has no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemoryBudget {
-    /// From [`LIMIT_MIN`] to below [`LIMIT_FULL`]; `None` for the full sizes.
+    /// At least [`LIMIT_MIN`].
     limit: Option<u64>,
 }
 
@@ -55,17 +55,31 @@ impl MemoryBudget {
             }
         }
         let lower = configured.into_iter().chain(container).min();
-        Self { limit: lower.filter(|limit| *limit < LIMIT_FULL).map(|limit| limit.max(LIMIT_MIN)) }
+        Self { limit: lower.map(|limit| limit.max(LIMIT_MIN)) }
     }
 
     /// Applies the budget to the parts that the process has once: the allocator and the caches of the core.
     pub fn apply(self) {
-        let Some(limit) = self.limit else { return };
-        tracing::info!(limit_mib = limit / MIB, "caches and buffers are reduced to fit the memory limit");
-        coffer_core::base::scale_byte_caches(self.scale(1000));
-        set_allocator_option(libmimalloc_sys::mi_option_purge_delay, 0);
-        // With the default, repeated bursts of large requests leave about 100 MiB in empty pages.
-        set_allocator_option(libmimalloc_sys::mi_option_generic_collect, 100);
+        let Some(delay_ms) = self.purge_delay_ms() else { return };
+        set_allocator_option(libmimalloc_sys::mi_option_purge_delay, delay_ms.into());
+        if delay_ms == 0 {
+            // With the default, repeated bursts of large requests leave about 100 MiB in empty pages.
+            set_allocator_option(libmimalloc_sys::mi_option_generic_collect, 100);
+        }
+        if let Some(limit) = self.reducing_limit() {
+            tracing::info!(limit_mib = limit / MIB, "caches and buffers are reduced to fit the memory limit");
+            coffer_core::base::scale_byte_caches(self.scale(1000));
+        }
+    }
+
+    /// Returns how long freed memory is kept: one second for each GiB of the limit above [`LIMIT_FULL`].
+    fn purge_delay_ms(self) -> Option<i32> {
+        self.limit.map(|limit| i32::try_from(limit.saturating_sub(LIMIT_FULL) / (1024 * MIB) * 1000).unwrap_or(i32::MAX))
+    }
+
+    /// Returns the limit, if it is too low for the full sizes.
+    fn reducing_limit(self) -> Option<u64> {
+        self.limit.filter(|limit| *limit < LIMIT_FULL)
     }
 
     /// Returns the options of the state in `folder`.
@@ -86,13 +100,13 @@ impl MemoryBudget {
 
     /// Returns the most connections of a listener.
     pub fn connections(self) -> usize {
-        self.limit.and_then(|limit| usize::try_from(limit / BYTES_PER_CONNECTION).ok()).unwrap_or(API_CONNECTIONS_MAX)
+        self.reducing_limit().and_then(|limit| usize::try_from(limit / BYTES_PER_CONNECTION).ok()).unwrap_or(API_CONNECTIONS_MAX)
     }
 
     /// Lowers `max_request_size` to an eighth of the memory for bodies: a write takes several times the size of its body.
     pub fn limit_request_size(self, listener: &mut Listener) {
         let max_bytes = self.bodies_kib() as u64 * 1024 / 8;
-        if self.limit.is_none() || listener.max_request_bytes <= max_bytes {
+        if self.reducing_limit().is_none() || listener.max_request_bytes <= max_bytes {
             return;
         }
         if listener.max_request_bytes != BODY_BYTES_MAX as u64 {
@@ -103,7 +117,7 @@ impl MemoryBudget {
 
     /// Reduces the size `full` in proportion to the memory beyond [`RESERVED`].
     fn scale(self, full: usize) -> usize {
-        let available = self.limit.unwrap_or(LIMIT_FULL) - RESERVED;
+        let available = self.reducing_limit().unwrap_or(LIMIT_FULL) - RESERVED;
         usize::try_from(full as u64 * available / (LIMIT_FULL - RESERVED)).unwrap_or(full)
     }
 }
@@ -123,6 +137,12 @@ mod tests {
             budget.bodies_kib() >> 10,
             budget.connections(),
         ]
+    }
+
+    #[test]
+    fn any_limit_lets_freed_memory_return() {
+        let delay = |mib: Option<u64>| MemoryBudget::new(None, mib.map(|mib| mib * MIB)).purge_delay_ms();
+        assert_eq!([Some(256), Some(2048), Some(8192), None].map(delay), [Some(0), Some(0), Some(6000), None]);
     }
 
     #[test]

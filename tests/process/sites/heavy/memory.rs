@@ -15,13 +15,31 @@ const SECRET_BYTES: usize = 512 * 1024;
 
 const _: () = assert!(CLIENTS * SECRETS_PER_CLIENT * SECRET_BYTES > LIMIT_MIB << 20);
 
-/// Returns the peak of the resident memory in MiB, without the pages of the program, which the kernel can drop.
-fn peak_mib(node: &Node) -> usize {
+/// Returns a field of the process's status in MiB, without the pages of the program, which the kernel can drop.
+fn resident_mib(node: &Node, field: &str) -> usize {
     let status = fs::read_to_string(format!("/proc/{}/status", node.pid().unwrap())).unwrap();
     let kib = |name: &str| -> usize {
         status.lines().find_map(|line| line.strip_prefix(name)).unwrap().trim_end_matches("kB").trim().parse().unwrap()
     };
-    (kib("VmHWM:") - kib("RssFile:")) / 1024
+    (kib(field) - kib("RssFile:")) / 1024
+}
+
+#[test]
+fn a_node_with_a_limit_for_the_full_sizes_returns_freed_memory() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start_with(folder.path(), "full", 1, |node| node.configure("storage ", "memory_limit = \"2GiB\"\nstorage "));
+    let (node, root) = (cluster.active(), cluster.root.as_str());
+    let large = serde_json::Value::from_iter((0..8).map(|key| (key.to_string(), json!("x".repeat(1_000_000)))));
+    std::thread::scope(|scope| {
+        for _ in 0..CLIENTS {
+            scope.spawn(|| assert_eq!(node.put("sys/tools/random", root, &large).unwrap().0, 200));
+        }
+    });
+    let peak = resident_mib(node, "VmHWM:");
+    wait_until("half of the memory has returned", TIMEOUT, || {
+        node.get("sys/mounts", root).is_some() && resident_mib(node, "VmRSS:") < peak / 2
+    });
+    println!("peak: {peak} MiB, then {} MiB", resident_mib(node, "VmRSS:"));
 }
 
 #[test]
@@ -54,7 +72,7 @@ fn a_node_stays_within_its_limit_with_more_data_than_that() {
     let large: serde_json::Map<_, _> = (0..3).map(|key| (key.to_string(), json!("x".repeat(1_000_000)))).collect();
     let (code, body) = node.put("sys/tools/hash", root, &large.into()).unwrap();
     assert!(code == 413 && body.to_string().contains("the limit is 2313984 bytes"), "{code}: {body}");
-    let peak = peak_mib(node);
+    let peak = resident_mib(node, "VmHWM:");
     println!("peak: {peak} MiB");
     assert!(peak < LIMIT_MIB, "the node has used {peak} MiB");
 }
