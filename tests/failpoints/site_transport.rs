@@ -36,6 +36,8 @@ enum Machine {
 struct Network {
     machines: Mutex<BTreeMap<&'static str, Machine>>,
     dials: AtomicUsize,
+    /// Number of connections that the balancer gives to the first two nodes, before it chooses in turn.
+    unlucky_dials: AtomicUsize,
     /// The nodes that have run a call.
     calls: Mutex<Vec<&'static str>>,
 }
@@ -59,7 +61,8 @@ impl SiteDialer for Dialer {
     async fn dial(&self, addr: &str, _: &PeerCredentials, _: Lane) -> Result<Arc<dyn SiteConnection>, String> {
         let number = self.0.dials.fetch_add(1, Ordering::Relaxed);
         let direct = NODES.into_iter().chain([SUCCESSOR]).find(|name| *name == addr);
-        let name = direct.or((addr == BALANCER).then_some(NODES[number % NODES.len()])).ok_or("no such host")?;
+        let choices = if number < self.0.unlucky_dials.load(Ordering::Relaxed) { 2 } else { NODES.len() };
+        let name = direct.or((addr == BALANCER).then_some(NODES[number % choices])).ok_or("no such host")?;
         self.0.round_trip(name).await;
         self.0.round_trip(name).await;
         Ok(Arc::new(Connection { network: self.0.clone(), name, is_balanced: direct.is_none() }))
@@ -185,6 +188,13 @@ async fn a_load_balancer_without_health_checks_delays_no_call() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_active_node_is_found_behind_a_balancer_that_chooses_at_random() {
+    let fixture = Fixture::new([Standby, Standby, Active]);
+    fixture.network.unlucky_dials.store(18, Ordering::Relaxed);
+    fixture.check(&[BALANCER], "c", 10).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_standby_that_takes_over_is_found_while_the_former_node_is_silent() {
     let fixture = Fixture::new([Off, Standby, Standby]);
     let election = async {
@@ -202,7 +212,7 @@ async fn a_site_without_an_active_node_is_dialed_less_and_less_often() {
         fixture.call(&[BALANCER], Delivery::Idempotent, 0).await.0.unwrap_err();
     }
     let dials = fixture.network.dials.load(Ordering::Relaxed);
-    assert!(dials <= 72, "{dials} dials");
+    assert!(dials <= 84, "{dials} dials");
 
     fixture.network.set("b", Active);
     assert_eq!(fixture.call(&[BALANCER], Delivery::Idempotent, 0).await.0.unwrap(), "b");

@@ -45,6 +45,11 @@ impl Node {
         Arc::ptr_eq(&self.connection, &other.connection)
     }
 
+    /// Reports whether this connection replaces one of an earlier search that has failed.
+    pub fn is_redialed(&self) -> bool {
+        self.redials > 0
+    }
+
     fn is_reusable(&self) -> bool {
         !self.connection.is_closed() && self.connected_at.elapsed() < REDIAL_BACKOFF.delay(self.redials)
     }

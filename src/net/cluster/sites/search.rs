@@ -1,7 +1,8 @@
 //! Finds the active node of a site: sends an idempotent request to all addresses at once, so that a silent node delays no other.
 //!
 //! - The node that was active last gets a head start.
-//! - An address that may be a load balancer gets several connections, and more for each standby that responds there.
+//! - An address that may be a load balancer gets several connections, and more for each standby that responds there. If only standbys
+//!   respond, it gets a last round.
 //! - While a node is silent, the others are tried again: one of them may be taking over.
 //! - After a DR failover, the addresses may lead to two active clusters. The earlier address prevails.
 
@@ -23,6 +24,9 @@ use coffer_types::host_and_port;
 const USUAL_NODES: usize = 3;
 /// Maximum number of connections of one search. Reports of nodes add addresses.
 const SLOTS_MAX: usize = 32;
+/// Connections of the last round. A balancer that chooses at random misses one of three nodes with nine connections in 1 of 38
+/// searches, and with these in 1 of 5,000.
+const LAST_ROUND: usize = 12;
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// A request that only the active node accepts.
@@ -63,6 +67,9 @@ pub(super) struct Search<'a, T> {
     pending: BTreeSet<Slot>,
     /// Addresses and names of the nodes that have rejected the request.
     standbys: BTreeSet<(String, String)>,
+    /// A load balancer at which a standby has reported.
+    balancer: Option<String>,
+    has_last_round: bool,
     errors: BTreeMap<String, String>,
     best: Option<Candidate<T>>,
 }
@@ -78,6 +85,8 @@ impl<'a, T: Send + 'a> Search<'a, T> {
             started: BTreeSet::new(),
             pending: BTreeSet::new(),
             standbys: BTreeSet::new(),
+            balancer: None,
+            has_last_round: false,
             errors: BTreeMap::new(),
             best: None,
         }
@@ -108,6 +117,10 @@ impl<'a, T: Send + 'a> Search<'a, T> {
             if !self.has_dialed {
                 last_active.iter().for_each(|node| self.route.suspect(node));
                 self.dial_all();
+            }
+            if let Some(addr) = self.balancer.clone().filter(|_| self.pending.is_empty() && self.best.is_none() && !self.has_last_round) {
+                self.has_last_round = true;
+                self.dial(&addr, LAST_ROUND);
             }
         }
         match self.best.take() {
@@ -193,6 +206,10 @@ impl<'a, T: Send + 'a> Search<'a, T> {
             None => self.addrs.len() >= USUAL_NODES,
         };
         let is_new = self.standbys.insert((addr.clone(), standby.connection.node_name().to_owned()));
+        // Repeated searches get other nodes through their new connections.
+        if report.is_some_and(|report| report.active.is_none()) && !is_own_addr && !standby.is_redialed() {
+            self.balancer = Some(addr.clone());
+        }
         if is_new && !is_own_addr && self.has_dialed {
             self.dial(addr, USUAL_NODES);
         }
