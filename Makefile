@@ -16,12 +16,12 @@ ARGS ?=
 ifeq ($(filter quick,$(MAKECMDGOALS))$(wildcard $(CARGO_TARGET_DIR)/debug/incremental/*),)
 export CARGO_INCREMENTAL ?= 0
 endif
-# To scripts/try-image.sh, this variable names a release of Debian.
+# To scripts/image-root.sh, this variable names a release of Debian.
 unexport SUITE
 MAKEFLAGS += --no-print-directory
 
 .DEFAULT_GOAL := help
-.PHONY: demo dev test release quick fmt check lint docs proto screenshots test-all clients surface walks transcripts upgrade-test fuzz mutants slow-disk smoke sim failpoints jepsen trial bench cold-build package stop help setup
+.PHONY: demo dev test release quick fmt check lint docs proto screenshots test-all clients surface walks transcripts upgrade-test kubernetes fuzz mutants slow-disk smoke sim failpoints jepsen trial bench cold-build package stop help setup
 
 ##@ Start here
 
@@ -97,6 +97,10 @@ transcripts: setup ## Record responses of Vault, and Coffer's where they differ,
 upgrade-test: setup ## Test rolling upgrades from the previous release (RELEASED=COMMIT)
 	@scripts/build.sh
 	released=$$(scripts/released.sh $(RELEASED)) && COFFER_RELEASED=$$released scripts/test.sh --suite=release --test process release::released:: $(ARGS)
+
+kubernetes: setup ## Run the Helm chart on a real kubelet, as root (ARGS="set released"; CHART=FOLDER adds HashiCorp's chart)
+	@scripts/servers.sh kubelet
+	@CHART=$(CHART) tests/kubernetes/run.sh $(ARGS)
 
 fuzz: setup ## Fuzz the parsers (ARGS="300 hcl policy": seconds for each target, and the targets)
 	@scripts/fuzz.sh $(ARGS)

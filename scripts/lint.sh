@@ -10,7 +10,6 @@ exempt=(
   scripts/{build,clients,fuzz,licences,package,peers,released,setup,try-image}.sh
   tests/clients/{cli,hvac_coffer,hvac_secondary}.py
   tests/clients/{node-vault,vault-ruby,vaultrs}.sh
-  tests/try_chart/{__main__,api,csi,injector,kubelet,servers}.py
   deploy/package/debian/{postinst,postrm,prerm}
   deploy/package/docker-entrypoint.sh
   jepsen/{plant,smoke}.sh

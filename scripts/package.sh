@@ -50,7 +50,7 @@ install_files() { # configuration folder, prefix, zsh's folder
   # Pages keep their folders, so that links between them work.
   find README.md CHANGELOG.md LICENSE benches docs -type f \( -name '*.md' -o -name '*.png' -o -name LICENSE \) -exec sh -c \
     'for file; do install -D -m 644 "$file" "$0/$file"; done' "$doc" {} +
-  for file in deploy/haproxy.cfg deploy/monitoring/* deploy/kubernetes/*; do install -D -m 644 "$file" "$doc/$file"; done
+  for file in deploy/haproxy.cfg deploy/{monitoring,kubernetes}/* deploy/chart/{*.*,templates/*}; do install -D -m 644 "$file" "$doc/$file"; done
   install scripts/demo.sh "$doc/demo.sh"
 }
 

@@ -56,3 +56,9 @@ csi:
   enabled: false
   agent:
     image: *image
+
+# Selects all pods. The chart's default is the service of the active one, which sites.yaml turns off.
+serverTelemetry:
+  serviceMonitor:
+    matchLabels:
+      vault-internal: "true"

@@ -1,17 +1,18 @@
 # Alert rules for Prometheus. Each `runbook` is a section of the manual, which the packages install in /usr/share/doc/coffer.
 groups:
-  # These work without any server. A node that is sealed or down fails its scrape, so the name of its job must contain `coffer`.
+  # These work without any server. A node that is sealed or down fails its scrape, so the name of its job must contain `coffer`,
+  # or be that of HashiCorp's chart.
   - name: coffer
     rules:
       - alert: CofferNodeSealed
-        expr: vault_core_unsealed == 0 or on (job, instance) up{job=~".*coffer.*"} == 0
+        expr: vault_core_unsealed == 0 or on (job, instance) up{job=~".*coffer.*|.*vault-internal"} == 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is sealed or down, or rejects the token of the scrape"
           runbook: docs/runbooks/findings.md#node_sealed
       - alert: CofferNoActiveNode
-        expr: sum by (job) (vault_core_active or on (job, instance) up{job=~".*coffer.*"} * 0) == 0
+        expr: sum by (job) (vault_core_active or on (job, instance) up{job=~".*coffer.*|.*vault-internal"} * 0) == 0
         for: 1m
         labels: { severity: critical }
         annotations:

@@ -185,16 +185,20 @@ impl Core {
     }
     /// Returns the response of `sys/health`.
     pub fn health(&self) -> Health {
-        Health::of(&self.context, &self.node_state(), self.health_kind(), &self.audit.health())
+        let (node_state, audit) = (self.node_state(), self.audit.health());
+        Health::of(&self.context, &node_state, self.publish_kind(&node_state, audit.is_total), &audit)
     }
     /// Returns the part of the health that decides the status of probes, and publishes it to [`Self::follow_health`].
     pub fn health_kind(&self) -> HealthKind {
-        let (node_state, is_draining) = (self.node_state(), self.lifecycle.is_draining());
-        let kind = match HealthKind::of(&node_state, self.is_closed(), self.audit.health().is_total) {
+        self.publish_kind(&self.node_state(), self.audit.health().is_total)
+    }
+    fn publish_kind(&self, node_state: &NodeState, is_unaudited: bool) -> HealthKind {
+        let is_draining = self.lifecycle.is_draining();
+        let kind = match HealthKind::of(node_state, self.is_closed(), is_unaudited) {
             kind if kind.is_serving() && is_draining => HealthKind::Draining,
             kind => kind,
         };
-        let leads_dr_secondary = node_state == NodeState::Active && self.context.store.dr_role().is_secondary() && !is_draining;
+        let leads_dr_secondary = *node_state == NodeState::Active && self.context.store.dr_role().is_secondary() && !is_draining;
         let now = NodeHealth { kind, leads_dr_secondary };
         self.node_health.send_if_modified(|published| std::mem::replace(published, now) != now);
         kind

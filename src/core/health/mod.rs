@@ -4,6 +4,7 @@
 
 mod monitor;
 mod nodes;
+mod rollout;
 mod site;
 
 use std::sync::{Arc, OnceLock};
@@ -47,6 +48,7 @@ pub struct HealthReporter {
     reload_error: Mutex<Option<String>>,
     renewal_error: Mutex<Option<String>>,
     latest: Mutex<Option<Arc<Report>>>,
+    rollout: rollout::RolloutGate,
 }
 
 impl HealthReporter {
@@ -58,6 +60,7 @@ impl HealthReporter {
             reload_error: Mutex::default(),
             renewal_error: Mutex::default(),
             latest: Mutex::default(),
+            rollout: rollout::RolloutGate::default(),
         });
         for replication in [&reporter.deps.replication, &reporter.deps.dr_replication] {
             replication.set_health_source(Arc::<Self>::downgrade(&reporter));

@@ -13,7 +13,7 @@ use crate::set::{ForwardError, RawRequest, clock_skew_ms};
 /// The request for a node's [`Process`], on the cluster port. No listener of the API serves it.
 pub const NODE_REPORT_URI: &str = "/node/report";
 /// Shorter than the time that other sites wait for this one.
-const RESPONSE_TIME: Duration = Duration::from_secs(2);
+pub(super) const RESPONSE_TIME: Duration = Duration::from_secs(2);
 
 impl HealthReporter {
     pub(super) async fn nodes(&self, peers: Vec<(Peer, bool)>) -> Vec<Node> {
@@ -28,7 +28,7 @@ impl HealthReporter {
         nodes.into_iter().filter_map(|node| Some((node.name, node.process?.release))).collect()
     }
 
-    async fn node(&self, Peer { member, is_voter, .. }: Peer, is_caught_up: bool) -> Node {
+    pub(super) async fn node(&self, Peer { member, is_voter, .. }: Peer, is_caught_up: bool) -> Node {
         let ctx = &self.deps.ctx;
         let node = Node { name: member.name.clone(), api_address: member.api_addr.clone(), is_voter, is_caught_up, ..Node::default() };
         if member.name == ctx.own_name() {

@@ -36,6 +36,8 @@ const ROOT_NAME: &str = "Coffer root";
 
 /// File in the data folder with the certificate that a node renews, and its chain.
 pub const NODE_CERT_FILE: &str = "api.crt";
+/// File in the data folder with the key of that certificate.
+pub const NODE_KEY_FILE: &str = "api.key";
 
 /// Error of a certificate or key. The text contains no key material.
 #[derive(Debug, thiserror::Error)]
@@ -106,6 +108,11 @@ impl Authority {
     #[must_use]
     pub fn with_names(&self, names: &[NodeAddress]) -> Self {
         Self { names: names.iter().map(|name| name.host().to_owned()).collect(), ..self.clone() }
+    }
+
+    /// Returns the hosts that each certificate has besides that of its node.
+    pub fn names(&self) -> &[String] {
+        &self.names
     }
 
     /// Returns the certificate in PEM.
@@ -281,6 +288,8 @@ fn verify(leaf: &CertificateDer<'_>, issuer: &CertificateDer<'_>, now: Timestamp
 pub struct NodeCertificate {
     /// The first alternative name.
     pub host: String,
+    /// The further alternative names.
+    pub names: Vec<String>,
     /// The public key in PEM.
     pub public_key: String,
     /// Time of the expiration.
@@ -295,9 +304,16 @@ impl NodeCertificate {
     /// If the text has no certificate of a server.
     pub fn parse(chain: &str) -> Result<Self, AuthorityError> {
         inspect(chain, |parsed| {
-            let host = hosts_of(parsed).into_iter().next().ok_or(AuthorityError::Invalid("certificate's host"))?;
+            let mut hosts = hosts_of(parsed).into_iter();
+            let host = hosts.next().ok_or(AuthorityError::Invalid("certificate's host"))?;
             let has_common_name = parsed.subject().iter_common_name().next().is_some();
-            Ok(Self { host, public_key: pem::encode("PUBLIC KEY", parsed.public_key().raw), not_after: not_after(parsed), has_common_name })
+            Ok(Self {
+                host,
+                names: hosts.collect(),
+                public_key: pem::encode("PUBLIC KEY", parsed.public_key().raw),
+                not_after: not_after(parsed),
+                has_common_name,
+            })
         })
     }
 

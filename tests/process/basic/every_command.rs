@@ -143,6 +143,9 @@ const SCRIPT: &str = "
     0 replication dr-token
     2 replication switchover -to=none
     1 setup
+    1 setup pod
+    1 setup release
+    1 site attach
     1 site nodes
     2 site protect
     2 site drill none

@@ -3,6 +3,9 @@
 mod debootstrap {
     mod packages;
 }
+mod kubelet {
+    mod alone;
+}
 mod deny {
     mod advisories;
 }

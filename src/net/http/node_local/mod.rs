@@ -94,10 +94,9 @@ static ENDPOINTS: &[Endpoint] = &[
     endpoint(
         "ready",
         &[Read],
-        "Reports whether requests to this node are served (readiness probe). Status 503 comes with the reason.",
-        SyncHandler(|request| {
-            probes::ready(request.core.health_kind(), request.has_lost_active).respond(request.core, request.head.query("replication_set"))
-        }),
+        "Reports whether requests to this node are served (readiness probe), or with rollout=true whether a rolling update may continue. \
+         Status 503 comes with the reason.",
+        AsyncHandler(|request| Box::pin(ready(request))),
     ),
     endpoint(
         "ready/portable",
@@ -170,6 +169,15 @@ fn removal_notes(core: &Core) -> HttpResponse {
 
 fn is_initialized(core: &Core) -> HttpResponse {
     HttpResponse::json(200, &json!({ "initialized": core.seal().is_initialized() }))
+}
+
+async fn ready(LocalRequest { core, head, has_lost_active, .. }: LocalRequest<'_>) -> HttpResponse {
+    let readiness = match head.query("rollout").map_or(Some(false), coffer_types::parse_bool) {
+        Some(false) => probes::ready(core.health_kind(), has_lost_active),
+        Some(true) => probes::rollout(core, has_lost_active).await,
+        None => return HttpResponse::json(400, &serde_json::json!({ "errors": ["rollout must be true or false"] })),
+    };
+    readiness.respond(core, head.query("replication_set"))
 }
 
 async fn init(request: LocalRequest<'_>) -> HttpResponse {

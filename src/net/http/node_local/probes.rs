@@ -5,8 +5,8 @@
 use serde_json::json;
 
 use crate::response::HttpResponse;
-use coffer_core::Core;
 use coffer_core::node::health::HealthKind;
+use coffer_core::{Core, NodeState};
 
 /// Liveness probe. Always succeeds: if Raft or storage fail, the process exits. `instance` shows a restart.
 pub fn live(core: &Core) -> HttpResponse {
@@ -66,6 +66,22 @@ pub fn ready(kind: HealthKind, has_lost_active: bool) -> Readiness {
         HealthKind::Standby | HealthKind::Active if has_lost_active => "requests do not reach the active node",
         HealthKind::Standby | HealthKind::Active => return Readiness::default(),
     })
+}
+
+/// Readiness probe of a pod. A fault of the whole cluster doesn't fail it: operators and other sites must still reach the site.
+pub async fn rollout(core: &Core, has_lost_active: bool) -> Readiness {
+    let kind = match core.health_kind() {
+        HealthKind::Closed | HealthKind::Unaudited => HealthKind::Standby,
+        kind => kind,
+    };
+    match ready(kind, has_lost_active) {
+        readiness if readiness.obstacle.is_some() => readiness,
+        readiness => core
+            .health_reporter()
+            .check_rollout(core.node_state() == NodeState::Active)
+            .await
+            .map_or_else(Readiness::failed, |()| readiness),
+    }
 }
 
 /// Readiness probe that only the active node of the primary passes. It fails as soon as a lease of automatic failover has expired.

@@ -61,9 +61,10 @@ fn check_features(set: &Set, settings: &Settings, findings: &mut Findings) {
     }
 }
 
-/// Compares only the numbers, because the operator may know a node by another address than its own.
+/// Compares only the numbers of addresses: the operator may know a node by another one than its own, and the pods of a site share one.
 fn check_nodes(site: &Site, intended: &BTreeSet<String>, findings: &mut Findings) {
-    let members = Vec::from_iter(site.nodes.iter().filter(|node| !node.is_only_listed).map(|node| node.api_address.as_str()));
+    let addresses = BTreeSet::from_iter(site.nodes.iter().filter(|node| !node.is_only_listed).map(|node| node.api_address.as_str()));
+    let members = Vec::from_iter(addresses);
     if site.state == SiteState::Unreachable || members.is_empty() || members.len() == intended.len() {
         return;
     }

@@ -15,7 +15,9 @@ fn the_packages_are_built_and_the_image_starts() {
         _ => None,
     });
     let lists: String = lists.map(|output| String::from_utf8(output.stdout).unwrap()).collect();
-    for file in ["haproxy.cfg", "monitoring/alerts.yaml", "monitoring/dashboard.json", "kubernetes/sites.yaml"] {
+    for file in
+        ["haproxy.cfg", "monitoring/alerts.yaml", "monitoring/dashboard.json", "kubernetes/sites.yaml", "chart/templates/_helpers.tpl"]
+    {
         assert_eq!(lists.matches(&format!("share/doc/coffer/deploy/{file}\n")).count(), 2, "both packages must contain {file}");
     }
     require("debootstrap", coffer_testkit::find("debootstrap", []).filter(|_| nix::unistd::geteuid().is_root()));

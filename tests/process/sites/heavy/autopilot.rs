@@ -115,3 +115,29 @@ fn after_sigterm_a_node_fails_its_probes_and_hands_over_and_keeps_serving() {
     assert!(response.starts_with("HTTP/1.1 474") && response.contains("connection: close"), "{response}");
     cluster.nodes[at].check_exit();
 }
+
+#[test]
+fn a_restarted_node_passes_the_rollout_probe_once_the_cluster_can_spare_the_next() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(folder.path(), "first", 5);
+    let reason = |node: &Node| node.get("sys/ready?rollout=true", "").map(|(_, body)| body["reason"].as_str().unwrap_or("").to_owned());
+    let await_reason = |node: &Node, expected: &str| wait_until(expected, TIMEOUT, || reason(node).as_deref() == Some(expected));
+    cluster.nodes.iter().for_each(|node| await_reason(node, ""));
+    assert_eq!(cluster.active().get("sys/ready?rollout=maybe", "").unwrap().0, 400);
+
+    let (active, keys) = (cluster.active_index(), cluster.keys.clone());
+    let [restarted, other, first_lost, second_lost] = [1, 2, 3, 4].map(|offset| (active + offset) % 5);
+    cluster.nodes[restarted].kill();
+    cluster.nodes[first_lost].kill();
+    cluster.restart(restarted, &keys);
+    await_reason(&cluster.nodes[restarted], "");
+
+    // This process has had no probe before the second loss.
+    cluster.nodes[restarted].kill();
+    cluster.restart(restarted, &keys);
+    cluster.nodes[second_lost].kill();
+    await_reason(&cluster.nodes[restarted], "the cluster can't spare a node: too few voters run and are unsealed");
+    await_reason(&cluster.nodes[other], "");
+    cluster.restart(first_lost, &keys);
+    await_reason(&cluster.nodes[restarted], "");
+}

@@ -137,7 +137,9 @@ fn the_advice_for_settings_works() {
 fn a_primary_that_returns_alone_waits_until_it_is_resumed() {
     let operator = Operator::new(2);
     operator.run(&format!("coffer {CREATE} {NEW_SET} -key-shares=1 eu $m0 && coffer {CREATE} us $m1 && coffer secrets enable kv"));
-    operator.fails(&format!("coffer site resume {EXEC} eu"), "no primary whose wait");
+    for flag in ["-dry-run", ""] {
+        operator.fails(&format!("coffer site resume {flag} {EXEC} eu"), "no primary whose wait");
+    }
     operator.run("ssh $m1 sudo systemctl stop coffer; ssh $m0 sudo systemctl restart coffer");
     operator.run(&format!("coffer operator unseal -all -site=eu <{KEY}"));
     let resume = commands(&advice(&operator, "no_primary", "us may have replaced it")).remove(0);

@@ -99,6 +99,7 @@ fn the_names_of_a_site_reach_all_its_certificates() {
     operator.run(&format!("coffer {CREATE} {NEW_SET} -names=eu.example.com,10.9.9.9 eu $m0 && coffer node add {EXEC} eu $m1"));
     operator.fails(&format!("coffer {CREATE} -names=example.com us $m2"), "a name below the other … Nothing was changed.");
     operator.fails("coffer site invite us a.eu.example.com", "a name below the other");
+    operator.fails("coffer site invite -add -names=vault.example.org eu $m3", "-add keeps the names");
     operator.run(&format!("coffer {CREATE} -names=us.example.com us $m2"));
     for (machine, name) in [("$m0", "eu.example.com"), ("$m1", "10.9.9.9"), ("$m2", "us.example.com")] {
         operator.run(&accepts(machine, name));
@@ -113,4 +114,13 @@ fn the_names_of_a_site_reach_all_its_certificates() {
     assert!(
         !operator.run("coffer operator raft list-peers -site=eu; coffer replication topology; coffer health || true").contains("went to")
     );
+}
+
+#[test]
+fn a_sealed_node_does_not_replace_its_own_lost_site() {
+    let operator = Operator::new(2);
+    operator.run(&format!("coffer {CREATE} {NEW_SET} eu $m0 && coffer {CREATE} us $m1 && coffer {CREATE} -lost=us us $m1"));
+    operator.run("sh $MACHINES/unit $d1 restart");
+    operator.eventually("coffer status -address=$m1 || true", "Sealed … true");
+    operator.fails(&format!("coffer {CREATE} -lost=us us $m1"), "has the data of a former node … Nothing was changed.");
 }

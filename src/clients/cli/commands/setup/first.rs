@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::machine::{Machine, Progress, Stage};
-use super::server::LocalServer;
+use super::server::{LocalServer, store_authority};
 use super::{config_file, show_dry_run};
 use crate::call::ApiCall;
 use crate::commands::operator::init::{KEYS_LOST, machine_form};
@@ -88,7 +88,7 @@ pub(super) fn create_primary(
     let (shares, threshold) = key_counts(run)?;
     let created = server.create_cluster(progress, shares, threshold)?;
     if let Some(authority) = authority {
-        server.store_authority(std::slice::from_ref(&progress.address), authority.certificate(), authority.key().expose())?;
+        store_authority(&server.client, std::slice::from_ref(&progress.address), authority)?;
     }
     let password = admin_name(run)?.map(|name| create_admin(server, name)).transpose()?;
     server.call("Error enabling replication", ApiCall::put("sys/replication/performance/primary/enable", json!({})))?;
@@ -142,9 +142,7 @@ fn issue_certificate(machine: &Machine, folder: &SetFolder, site: &str, names: &
 
 /// Returns the password. A root token is valid only at its own site, so a set needs a user who outlives that site.
 fn create_admin(server: &LocalServer<'_>, name: &str) -> Result<Secret<String>, Failure> {
-    let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).map_err(|error| Failure::local(format!("no randomness: {error}")))?;
-    let password = Secret::new(hex::encode(bytes));
+    let password = generate_password()?;
     for call in [
         ApiCall::put("sys/policies/acl/admin", json!({ "policy": ADMIN_POLICY })),
         ApiCall::post("sys/auth/userpass", json!({ "type": "userpass" })),
@@ -153,6 +151,12 @@ fn create_admin(server: &LocalServer<'_>, name: &str) -> Result<Secret<String>, 
         server.call("Error creating the administrator", call)?;
     }
     Ok(password)
+}
+
+pub(in crate::commands) fn generate_password() -> Result<Secret<String>, Failure> {
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes).map_err(|error| Failure::local(format!("no randomness: {error}")))?;
+    Ok(Secret::new(hex::encode(bytes)))
 }
 
 /// The lines and fields of keys and root token are those of `operator init`.

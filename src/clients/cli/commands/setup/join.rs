@@ -3,13 +3,12 @@
 //! The first node of a new site initializes with temporary keys, and activates as a secondary. The other nodes start only after its first
 //! copy, so that none joins a cluster which may be discarded.
 
-use aws_lc_rs::digest::{SHA256, digest};
 use serde_json::{Value, json};
 
+use super::issuer::{Issuer, check_copied};
 use super::machine::{Machine, Progress, Stage};
 use super::server::{LocalServer, pinned_client, probe};
 use super::{config_file, show_dry_run};
-use crate::call::ApiCall;
 use crate::client::Client;
 use crate::commands::site::{REPLICATION_STATUS, texts};
 use crate::failure::{Ending, Failure, Outcome};
@@ -17,7 +16,7 @@ use crate::input;
 use crate::invitation::Invitation;
 use crate::invocation::Invocation;
 use coffer_authority::public_key_of;
-use coffer_types::{Clock as _, Secret, SystemClock, Timestamp, object};
+use coffer_types::Secret;
 
 pub(super) fn run(run: &Invocation, machine: &Machine, source: &str) -> Outcome {
     let invitation = read_invitation(source)?;
@@ -39,7 +38,7 @@ pub(super) fn run(run: &Invocation, machine: &Machine, source: &str) -> Outcome 
         return show_result(run, &server, &invitation);
     }
     let key = machine.key()?;
-    let issuer = Issuer::new(&invitation, machine, &key)?;
+    let issuer = Issuer::new(&invitation, &machine.address, &key)?;
     let preview = issuer.redeem(json!({ "dry_run": true }))?;
     let peers = texts(&preview["api_addresses"]);
     let config = config_file::render(machine, &invitation.site, &peers, ca_pem.is_some(), invitation.config.as_deref());
@@ -90,45 +89,6 @@ fn read_invitation(source: &str) -> Result<Invitation, Failure> {
     Invitation::decode(Secret::new(text.map_err(Failure::local)?).expose())
 }
 
-/// The cluster that has issued an invitation.
-struct Issuer<'a> {
-    invitation: &'a Invitation,
-    address: String,
-    claim: Secret<String>,
-    nodes: Vec<Client>,
-}
-
-impl<'a> Issuer<'a> {
-    fn new(invitation: &'a Invitation, machine: &Machine, key: &Secret<String>) -> Result<Self, Failure> {
-        if Timestamp::parse_rfc3339(&invitation.expire_time).is_none_or(|expires| expires <= SystemClock.now()) {
-            return Err(Failure::local(format!("the invitation has expired at {}: create another one", invitation.expire_time)));
-        }
-        let claim = digest(&SHA256, Secret::new(format!("coffer setup claim\n{}", key.expose())).expose().as_bytes());
-        let with_tls = invitation.issuers.iter().filter(|url| url.starts_with("https://"));
-        let nodes = with_tls.map(|url| pinned_client(url, invitation.ca_pem.as_deref())).collect::<Result<_, _>>()?;
-        Ok(Self { invitation, address: machine.address.api_url(), claim: Secret::new(hex::encode(claim)), nodes })
-    }
-
-    /// Calls the nodes in turn, until one accepts or rejects the invitation.
-    fn redeem(&self, fields: Value) -> Result<Value, Failure> {
-        let Invitation { set, site, secret, .. } = self.invitation;
-        let mut request = object(json!({ "set": set, "secret": secret, "address": self.address, "claim": self.claim.expose() }));
-        request.extend(object(fields));
-        let mut reasons = Vec::new();
-        for node in &self.nodes {
-            match node.data(ApiCall::put(format!("sys/sites/redeem/{site}"), request.clone().into())) {
-                Ok(grant) => return Ok(grant),
-                Err(error) if error.is_rejection() => return Err(error.during("Error redeeming the invitation")),
-                Err(error) if error.to_string().contains("UnknownIssuer") => {
-                    reasons.push(format!("{} has a certificate of another authority: the invitation is of another set", node.address()));
-                }
-                Err(error) => reasons.push(error.to_string()),
-            }
-        }
-        Err(Failure::remote(format!("No node of the cluster that has issued the invitation is available:\n{}", reasons.join("\n"))))
-    }
-}
-
 fn activate(
     run: &Invocation,
     machine: &Machine,
@@ -137,20 +97,11 @@ fn activate(
     issuer: &Issuer<'_>,
     peers: &[String],
 ) -> Result<(), Failure> {
-    const FAILED: &str = "Error activating the site";
     server.create_cluster(progress, 1, 1)?;
     run.warn(&format!("Activating {} as the first node of the site {:?}", machine.address, progress.site));
-    let generated = server.call(FAILED, ApiCall::put("sys/replication/performance/secondary/generate-public-key", json!({})))?;
-    let grant = issuer.redeem(json!({ "secondary_public_key": generated["secondary_public_key"] }))?;
-    // An activation keeps this row, and deletes the root token that can write it.
-    if let Some((certificate, key)) = grant["authority"]["certificate"].as_str().zip(grant["authority"]["private_key"].as_str()) {
-        server.store_authority(peers, certificate, key)?;
-    }
-    let request = json!({ "token": grant["token"], "skip_snapshot": true });
-    let response = server.call(FAILED, ApiCall::put("sys/replication/performance/secondary/enable", request))?;
+    let warnings = issuer.activate(&server.client, peers)?;
     server.finish(progress)?;
-    // The first warning is Vault's notice that the activation has begun.
-    texts(&response["warnings"]).iter().skip(1).for_each(|warning| run.warn(&format!("WARNING! {warning}")));
+    warnings.iter().for_each(|warning| run.warn(&format!("WARNING! {warning}")));
     Ok(())
 }
 
@@ -203,11 +154,7 @@ fn check_streaming(client: &Client, invitation: &Invitation) -> Result<(), Strin
     if !is_of_site(&status, invitation) {
         return Err(format!("{} is not activated", client.address()));
     }
-    if status["mode"] == "primary" || (status["mode"] == "secondary" && status["state"] == "stream-wals") {
-        return Ok(());
-    }
-    let error = status["last_error"].as_str().filter(|error| !error.is_empty());
-    Err(error.map_or_else(|| format!("its state is {}", status["state"]), str::to_owned))
+    check_copied(&status)
 }
 
 fn show_result(run: &Invocation, server: &LocalServer<'_>, invitation: &Invitation) -> Outcome {

@@ -16,7 +16,7 @@ use crate::failure::Failure;
 use crate::files::{self, Owner, read_if_present};
 use crate::input;
 use crate::invocation::Invocation;
-use coffer_authority::{Authority, NODE_CERT_FILE, NodeAddress, public_key_of};
+use coffer_authority::{Authority, NODE_CERT_FILE, NODE_KEY_FILE, NodeAddress, public_key_of};
 use coffer_types::{Clock, Secret, SystemClock, hcl};
 
 const CONFIG_DEFAULT: &str = "/etc/coffer/coffer.hcl";
@@ -28,7 +28,6 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(600);
 /// The only configuration that `setup` replaces without having written it.
 const PACKAGED_CONFIG: &str = include_str!("../../../../../deploy/package/coffer.hcl");
 
-const KEY_FILE: &str = "api.key";
 const PROGRESS_FILE: &str = "setup.json";
 /// Next to the configuration file, where other users can read it.
 const CA_FILE: &str = "set-ca.crt";
@@ -91,7 +90,7 @@ impl Machine {
         let owner = user.map(owner_of).transpose()?.flatten();
         let mut copies = Vec::new();
         let (cert_file, key_file) = match (run.text("tls-cert-file"), run.text("tls-key-file")) {
-            (None, None) => (data_folder.join(NODE_CERT_FILE), data_folder.join(KEY_FILE)),
+            (None, None) => (data_folder.join(NODE_CERT_FILE), data_folder.join(NODE_KEY_FILE)),
             (Some(cert), Some(key)) => {
                 let (cert, key) = (absolute(cert)?, absolute(key)?);
                 own_certificate::check(&cert, &key, &address)?;

@@ -6,6 +6,7 @@
 mod changes;
 mod config_file;
 mod first;
+pub(super) mod issuer;
 mod join;
 mod machine;
 mod own_certificate;
@@ -13,7 +14,7 @@ mod repair;
 pub(super) mod server;
 pub mod steps;
 
-pub(super) use first::{admin_name, key_counts};
+pub(super) use first::{admin_name, generate_password, key_counts};
 pub(super) use machine::Stage;
 pub use server::INCOMPLETE_CLUSTER_FILE;
 

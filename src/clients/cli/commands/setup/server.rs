@@ -13,6 +13,7 @@ use crate::config::Connection;
 use crate::failure::Failure;
 use crate::files;
 use crate::invocation::Invocation;
+use coffer_authority::Authority;
 use coffer_types::{Secret, go_duration};
 
 /// File in the data folder. A server that starts with it deletes its cluster, and then the file. Contains the reason.
@@ -148,10 +149,10 @@ impl<'a> LocalServer<'a> {
     pub fn call(&self, operation: &str, call: ApiCall) -> Result<Value, Failure> {
         self.client.data(call).map_err(|error| error.during(operation))
     }
+}
 
-    /// Stores the authority with which the nodes at `urls` renew their certificates.
-    pub fn store_authority(&self, urls: &[String], certificate: &str, private_key: &str) -> Result<(), Failure> {
-        let request = json!({ "addresses": urls, "certificate": certificate, "private_key": private_key });
-        self.call("Error storing the site's authority", ApiCall::put("sys/sites/authority", request)).map(drop)
-    }
+/// Stores the authority with which the nodes at `urls` renew their certificates.
+pub fn store_authority(client: &Client, urls: &[String], authority: &Authority) -> Result<(), Failure> {
+    let request = json!({ "addresses": urls, "certificate": authority.certificate(), "private_key": authority.key().expose() });
+    client.data(ApiCall::put("sys/sites/authority", request)).map(drop).map_err(|error| error.during("Error storing the site's authority"))
 }

@@ -57,7 +57,7 @@ pub struct Move {
 pub struct Keys {
     /// Unseal keys, or recovery keys.
     pub shares: Vec<String>,
-    pub root_token: String,
+    pub root_token: Option<String>,
     pub password: Option<String>,
 }
 
@@ -117,7 +117,7 @@ fn initialize(run: &Invocation, machine: &Machine, site: &str) -> Result<Keys, F
     let (created, password) = first::create_primary(run, &mut server, &mut progress, Some(&authority))?;
     Ok(Keys {
         shares: [texts(&created["keys_base64"]), texts(&created["recovery_keys_base64"])].concat(),
-        root_token: created["root_token"].as_str().unwrap_or_default().to_owned(),
+        root_token: created["root_token"].as_str().map(str::to_owned),
         password: password.map(|password| password.expose().clone()),
     })
 }

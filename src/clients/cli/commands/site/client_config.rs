@@ -77,6 +77,7 @@ fn haproxy(nodes: &[ListedNode], ca_file: &str) -> Result<String, Failure> {
         return Err(Failure::local("The path of ca.crt must have neither quotes nor line ends"));
     }
     let mut lines = vec!["# HAProxy in front of all nodes. Put its own certificate and key into /etc/haproxy/coffer.pem.".to_owned()];
+    let folder = SetFolder::locate()?;
     for line in HAPROXY.lines().skip(1).filter(|line| !line.contains("server second") && !line.contains("server third")) {
         if !line.contains("server first") {
             lines.push(line.replace("/etc/haproxy/coffer-ca.pem", &format!("'{ca_file}'")));
@@ -84,7 +85,7 @@ fn haproxy(nodes: &[ListedNode], ca_file: &str) -> Result<String, Failure> {
         }
         for (number, node) in (1..).zip(nodes) {
             let address = NodeAddress::parse(&node.url).map_err(Failure::local)?;
-            let names = SiteNames::stored(&SetFolder::locate()?, &node.site)?.hosts;
+            let names = SiteNames::stored(&folder, &node.site)?.hosts;
             let name = [&address].into_iter().chain(&names).map(NodeAddress::host).find(|host| host.parse::<IpAddr>().is_err());
             let check = name.map(|name| format!(" verifyhost {name}")).unwrap_or_default();
             let line = line.replace("first.example.com:8200 verifyhost first.example.com", "{address}");

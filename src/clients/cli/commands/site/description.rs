@@ -31,6 +31,11 @@ pub(super) fn has_site(config: &Value, site: &str) -> bool {
     !config[NODES][site].is_null()
 }
 
+/// Reports whether the settings in `config` describe a site.
+pub(super) fn has_any_site(config: &Value) -> bool {
+    config[NODES].as_object().is_some_and(|sites| !sites.is_empty())
+}
+
 /// Replaces the nodes of `site`, if the set has a description of it.
 pub(super) fn update(primary: &LiveSite, site: &str, urls: &[String]) -> Result<(), Failure> {
     const FAILED: &str = "Error updating the description of the set";

@@ -88,6 +88,9 @@ impl Draft {
             )));
         }
         let names = SiteNames::chosen(run, &folder, &site)?;
+        if adds_nodes && names.hosts != SiteNames::stored(&folder, &site)?.hosts {
+            return Err(Failure::local("-add keeps the names of the site: change them for all of its nodes with `site create -names`"));
+        }
         if !run.is("own-certificates") {
             names.check_overlap(run, &folder, &nodes, &Vec::from_iter(folder.nodes()?.into_iter().filter(is_other)))?;
         } else if run.parsed.has("names") {

@@ -1,5 +1,6 @@
 //! `site`: operates the sites of a set. Not in Vault's client.
 
+mod chart;
 mod client_config;
 mod compromised;
 mod create;
@@ -149,6 +150,9 @@ pub const COMMANDS: &[Command] = &[
     create::repair::RESUME,
     create::configure::COMMAND,
     client_config::COMMAND,
+    chart::attach::COMMAND,
+    chart::job::COMMAND,
+    chart::pod::COMMAND,
 ];
 
 fn nodes(run: &mut Invocation) -> Outcome {

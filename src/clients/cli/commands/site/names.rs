@@ -34,7 +34,8 @@ impl SiteNames {
         run.text("names").map_or_else(|| Self::stored(folder, site), |text| Self::parse(site, text, "-names"))
     }
 
-    fn parse(site: &str, text: &str, place: &str) -> Result<Self, Failure> {
+    /// `place` names the text in errors.
+    pub fn parse(site: &str, text: &str, place: &str) -> Result<Self, Failure> {
         let mut hosts = Vec::new();
         for name in text.split(|letter: char| letter == ',' || letter.is_whitespace()).filter(|name| !name.is_empty()) {
             let host = NodeAddress::parse(name).ok().filter(|host| host.host().eq_ignore_ascii_case(name));

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::live_sites::{LiveSite, LiveSites};
 use super::names::SiteNames;
@@ -169,9 +169,10 @@ impl Site<'_> {
     }
 
     fn check_all_listed(&self) -> Result<(), Failure> {
-        let configuration = self.live.call("Error listing its nodes", ApiCall::get("sys/storage/raft/configuration"))?;
-        let is_listed = |name: &&str| self.nodes.iter().any(|node| node.node_id() == *name);
-        match items(&configuration["config"]["servers"]).iter().map(|server| text(server, "node_id")).find(|name| !is_listed(name)) {
+        let status = self.live.call("Error listing its nodes", ApiCall::get("sys/ha-status"))?;
+        let is_listed =
+            |member: &&Value| self.nodes.iter().any(|node| member["hostname"] == node.node_id() || member["api_address"] == node.api_url());
+        match items(&status["nodes"]).iter().find(|member| !is_listed(member)).map(|member| text(member, "hostname")) {
             Some(name) => {
                 Err(Failure::remote(format!("its node {name} would be locked out: add it to the list of nodes, or remove that peer")))
             }

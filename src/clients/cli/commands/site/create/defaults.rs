@@ -1,10 +1,9 @@
-//! What a set from `site create` has without a further step: a history, an audit file, backups, and the protection that its sites allow.
+//! The defaults of a new set: history, audit file, backups, and the protection that its sites allow.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::programs::{Set, parse};
 use crate::commands::site::description::CONFIG;
-use crate::commands::site::items;
 use crate::failure::Failure;
 use crate::invocation::Invocation;
 use coffer_health::Description;
@@ -15,8 +14,25 @@ const BACKUP_FOLDER: &str = "/var/lib/coffer-backups";
 const HISTORY: &str = "sys/config/history";
 const MIB: u64 = 1024 * 1024;
 
+/// The calls with which the defaults are applied.
+pub trait Api {
+    /// Returns the data of the response.
+    fn read(&self, path: &str) -> Result<Value, Failure>;
+    fn write(&self, path: &str, data: &Value) -> Result<(), Failure>;
+}
+
+impl Api for Set {
+    fn read(&self, path: &str) -> Result<Value, Failure> {
+        Set::read(self, path)
+    }
+
+    fn write(&self, path: &str, data: &Value) -> Result<(), Failure> {
+        Set::write(self, path, data)
+    }
+}
+
 /// Turns on what is missing. Together, the files take at most half of `disk_free_bytes`.
-pub(super) fn apply(run: &Invocation, set: &Set, disk_free_bytes: u64) -> Result<(), Failure> {
+pub fn apply(run: &Invocation, set: &impl Api, disk_free_bytes: u64) -> Result<(), Failure> {
     run.warn("Turning on the history, the audit log and backups");
     if set.read(HISTORY)?["retention"] == 0 {
         set.write(HISTORY, &json!({ "retention": "72h", "max_bytes": (disk_free_bytes / 20).clamp(16 * MIB, 1024 * MIB) }))?;
@@ -41,9 +57,8 @@ pub(super) fn apply(run: &Invocation, set: &Set, disk_free_bytes: u64) -> Result
 /// Raises the protection of a set that has got another site. Returns a sentence about the result.
 ///
 /// With the administrator's `password`, the operator's token is replaced by a portable one.
-pub(super) fn protect(run: &Invocation, set: &Set, password: Option<Secret<String>>) -> Result<&'static str, Failure> {
-    let topology: serde_json::Value = set.read("sys/replication/topology")?;
-    let sites = items(&topology["performance"]["members"]).iter().filter(|member| member["filtered"] != true).count();
+pub fn protect(run: &Invocation, set: &Set, password: Option<Secret<String>>) -> Result<&'static str, Failure> {
+    let sites = set.members()?.iter().filter(|member| member["filtered"] != true).count();
     match run.text("durability") {
         Some("async") => Ok("The protection is unchanged."),
         None if sites >= 3 => {
@@ -65,8 +80,8 @@ pub(super) fn protect(run: &Invocation, set: &Set, password: Option<Secret<Strin
 }
 
 /// Logs the operator in, and returns the new session.
-pub(super) fn log_in(name: &str, password: &str) -> Result<Set, Failure> {
+pub fn log_in(name: &str, password: &str) -> Result<Set, Failure> {
     let args = ["login", "-format=json", "-method=userpass", &format!("username={name}"), "password=-"];
-    let response: serde_json::Value = parse(&Set { token: None }.run(&args, Some(password))?)?;
+    let response: Value = parse(&Set { token: None }.run(&args, Some(password))?)?;
     Ok(Set { token: response["auth"]["client_token"].as_str().map(|token| token.to_owned().into()) })
 }

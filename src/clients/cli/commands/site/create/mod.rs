@@ -4,13 +4,13 @@
 //! Each step finds its state on the machines and in the operator's files, so an interrupted command continues when it is run again.
 
 pub(super) mod configure;
-mod defaults;
-mod key_folder;
+pub(super) mod defaults;
+pub(super) mod key_folder;
 mod lost;
 pub(super) mod nodes;
-mod programs;
+pub(super) mod programs;
 pub(super) mod repair;
-mod restore;
+pub(super) mod restore;
 
 use std::cell::OnceCell;
 use std::path::PathBuf;
@@ -37,9 +37,14 @@ use programs::{Machines, Set, parse};
 const NEW_SET_FLAGS: [&str; 3] = ["key-shares", "key-threshold", "new"];
 const FIRST_SITE_FLAGS: [&str; 3] = ["admin", "audit-file", "backup-folder"];
 
-const KEYS: Flag = Flag::text("keys", "Folder for the keys, which -new creates. Default: the folder of the set, with -keys appended.");
+pub(super) const KEYS: Flag =
+    Flag::text("keys", "Folder for the keys, which the first site of a set creates. Default: the folder of the set, with -keys appended.");
 pub(super) const EXEC: Flag =
     Flag::text("exec", "Shell command that runs coffer as root on the machine {host} or {address}. Default: ssh {host} sudo coffer.");
+pub(super) const DURABILITY: Flag = Flag::text(
+    "durability",
+    "Highest protection to turn on: async or sync. Default: sync with two sites, and all of `site protect` with more.",
+);
 pub(super) const DRY_RUN: Flag = Flag::switch("dry-run", "Check the machines, and change nothing.");
 pub(super) const FORMAT: Flag = Flag::text("format", "Output format: table, json or yaml. VAULT_FORMAT; default table.");
 
@@ -61,10 +66,7 @@ pub(super) const FLAGS: &[Flag] = &[
     KEYS,
     names::FLAG,
     Flag::text("include", "File whose text all nodes of the site add to their configuration, such as a seal stanza."),
-    Flag::text(
-        "durability",
-        "Highest protection to turn on: async or sync. Default: sync with two sites, and all of `site protect` with more.",
-    ),
+    DURABILITY,
     EXEC,
     DRY_RUN,
     FORMAT,
@@ -135,8 +137,7 @@ impl<'a> Creation<'a> {
             return Err(Failure::local(format!("{twice} is named twice")));
         }
         let folder = SetFolder::locate()?;
-        let keys = run.text("keys").map_or_else(|| beside(&folder, "keys"), PathBuf::from);
-        let keys = KeyFolder(std::path::absolute(keys).map_err(|error| Failure::local(format!("-keys: {error}")))?);
+        let keys = KeyFolder::locate(run, &folder)?;
         let names = SiteNames::chosen(run, &folder, site)?;
         Ok(Self { run, site, nodes, names, machines, folder, keys, entered_shares: OnceCell::new() })
     }
@@ -217,10 +218,7 @@ impl<'a> Creation<'a> {
         if admin.is_some() {
             files::remove(&self.keys.0.join(ROOT_TOKEN))?;
         }
-        Ok(format!(
-            "You are logged in.\n{} has the only copy of its keys. When all sites run, give each key to another person, and delete it there.",
-            self.keys.0.display()
-        ))
+        Ok(format!("You are logged in.\n{}", self.keys.advice()))
     }
 
     /// Applies the defaults, and logs the operator in. The token of `root` is revoked if an administrator can replace it.
@@ -276,13 +274,14 @@ impl<'a> Creation<'a> {
         set.run(&["write", &format!("-address={}", node.api_url()), "sys/sites/authority", "-"], Some(&request.to_string())).map(drop)
     }
 
-    /// Stores the names of the site. If it runs, its nodes get them first, so that a repeated command still finds the difference.
+    /// Stores the names of the site. Running nodes get them first, so that an interrupted command is repeated.
     fn install_names(&self, states: &[MachineState]) -> Result<(), Failure> {
-        if states[0].stage == Some(Stage::Done) && SiteNames::stored(&self.folder, self.site)?.hosts != self.names.hosts {
+        let former = SiteNames::stored(&self.folder, self.site)?.hosts;
+        if states[0].stage == Some(Stage::Done) && former != self.names.hosts {
             for url in self.folder.urls_of(self.site)? {
                 let node = NodeAddress::parse(&url).map_err(Failure::local)?;
                 self.store_authority(&Set { token: None }, &node)?;
-                repair::retry(|| self.has_names(&node))?;
+                repair::retry(|| self.has_names(&node, &former))?;
             }
         }
         self.names.store(&self.folder)
@@ -290,7 +289,7 @@ impl<'a> Creation<'a> {
 
     fn add_site(&self, states: &[MachineState]) -> Result<String, Failure> {
         let set = Set { token: None };
-        self.remove_lost(states, &[])?;
+        self.remove_lost(states)?;
         self.join(&set, &self.nodes, states, states[0].stage == Some(Stage::Done))?;
         self.describe(&set)?;
         defaults::protect(self.run, &set, self.keys.read(PASSWORD)?).map(str::to_owned)

@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use crate::commands::site::items;
 use crate::failure::Failure;
 use crate::invocation::Invocation;
 use coffer_authority::NodeAddress;
@@ -16,7 +17,7 @@ const EXEC_DEFAULT: &str = "ssh {host} sudo coffer";
 const IGNORED_VARIABLES: [&str; 7] = ["ADDR", "AGENT_ADDR", "CACERT", "FORMAT", "NAMESPACE", "SKIP_VERIFY", "WRAP_TTL"];
 
 /// Runs `command`, and returns its output. It prints its own errors. Without `input`, it can read the terminal.
-fn output_of(mut command: Command, input: Option<&str>) -> Result<Secret<String>, String> {
+pub fn output_of(mut command: Command, input: Option<&str>) -> Result<Secret<String>, String> {
     let stdin = if input.is_some() { Stdio::piped() } else { Stdio::inherit() };
     let mut child = command.stdin(stdin).stdout(Stdio::piped()).spawn().map_err(|error| error.to_string())?;
     if let Some((mut pipe, input)) = child.stdin.take().zip(input) {
@@ -29,16 +30,16 @@ fn output_of(mut command: Command, input: Option<&str>) -> Result<Secret<String>
 }
 
 /// Parses the output of a program. The error has none of it.
-pub(super) fn parse<T: DeserializeOwned>(output: &Secret<String>) -> Result<T, Failure> {
+pub fn parse<T: DeserializeOwned>(output: &Secret<String>) -> Result<T, Failure> {
     serde_json::from_str(output.expose())
         .map_err(|_| Failure::local("A command has printed other text than JSON: keep the start files of the remote shell silent"))
 }
 
 /// The flag `-exec`.
-pub(super) struct Machines(String);
+pub struct Machines(String);
 
 impl Machines {
-    pub(super) fn from_flag(run: &Invocation) -> Result<Self, Failure> {
+    pub fn from_flag(run: &Invocation) -> Result<Self, Failure> {
         let exec = run.text("exec").unwrap_or(EXEC_DEFAULT);
         if !exec.contains("{host}") && !exec.contains("{address}") {
             return Err(Failure::local("-exec must name the machine, with {host} or {address}"));
@@ -47,20 +48,13 @@ impl Machines {
     }
 
     /// Runs `setup -step`.
-    pub(super) fn step(
-        &self,
-        site: &str,
-        node: &NodeAddress,
-        step: &str,
-        flags: &[String],
-        input: &str,
-    ) -> Result<Secret<String>, Failure> {
+    pub fn step(&self, site: &str, node: &NodeAddress, step: &str, flags: &[String], input: &str) -> Result<Secret<String>, Failure> {
         let own = ["setup".to_owned(), format!("-step={step}"), format!("-site={site}"), format!("-address={node}")];
         self.run(node, &Vec::from_iter(own.iter().chain(flags).map(String::as_str)), input)
     }
 
     /// Runs `coffer` at `address`. The arguments pass two shells, so they must be checked names.
-    pub(super) fn run(&self, address: &NodeAddress, args: &[&str], input: &str) -> Result<Secret<String>, Failure> {
+    pub fn run(&self, address: &NodeAddress, args: &[&str], input: &str) -> Result<Secret<String>, Failure> {
         let prefix = self.0.replace("{host}", address.host()).replace("{address}", &address.to_string());
         let mut command = Command::new("sh");
         command.args(["-c", &format!("{prefix} \"$@\""), "sh"]).args(args);
@@ -70,13 +64,13 @@ impl Machines {
 }
 
 /// Runs commands of this program for the set in the operator's folder.
-pub(super) struct Set {
+pub struct Set {
     /// `None`: the operator's own token.
     pub token: Option<Secret<String>>,
 }
 
 impl Set {
-    pub(super) fn run(&self, args: &[&str], input: Option<&str>) -> Result<Secret<String>, Failure> {
+    pub fn run(&self, args: &[&str], input: Option<&str>) -> Result<Secret<String>, Failure> {
         let failed = |reason: String| Failure::remote(format!("`coffer {}` has failed ({reason})", args.join(" ")));
         let mut command = Command::new(std::env::current_exe().map_err(|error| failed(error.to_string()))?);
         for name in IGNORED_VARIABLES {
@@ -86,11 +80,16 @@ impl Set {
         output_of(command, input).map_err(failed)
     }
 
-    pub(super) fn read(&self, path: &str) -> Result<Value, Failure> {
+    pub fn read(&self, path: &str) -> Result<Value, Failure> {
         Ok(parse::<Value>(&self.run(&["read", "-format=json", path], None)?)?["data"].take())
     }
 
-    pub(super) fn write(&self, path: &str, data: &Value) -> Result<(), Failure> {
+    /// Returns the sites of the set, as in `sys/replication/topology`.
+    pub fn members(&self) -> Result<Vec<Value>, Failure> {
+        Ok(items(&self.read("sys/replication/topology")?["performance"]["members"]).to_vec())
+    }
+
+    pub fn write(&self, path: &str, data: &Value) -> Result<(), Failure> {
         self.run(&["write", path, "-"], Some(&data.to_string())).map(drop)
     }
 }

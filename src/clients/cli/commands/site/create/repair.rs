@@ -9,6 +9,7 @@ use super::{Creation, DRY_RUN, EXEC, FORMAT, KEYS, show_result};
 use crate::client::Client;
 use crate::command::{Command, OutputKind};
 use crate::commands::setup::server::probe;
+use crate::commands::site::REPLICATION_STATUS;
 use crate::commands::site::renew::issue;
 use crate::config::Connection;
 use crate::failure::{Ending, Failure, Outcome};
@@ -45,6 +46,10 @@ pub const RESUME: Command = Command {
 fn resume(run: &mut Invocation) -> Outcome {
     run.expect_args(1, 1)?;
     let creation = Creation::new(run, run.arg(0), &set_folder::nodes(Some(run.arg(0)))?)?;
+    let status = creation.probe(creation.active_of(&creation.nodes)?, REPLICATION_STATUS)?;
+    if status["mode"] != "primary" || status["state"] != "idle" {
+        return Err(Failure::remote(format!("{:?} is no primary whose wait after an outage could be ended", creation.site)));
+    }
     if run.is("dry-run") {
         return creation.show_dry_run();
     }
@@ -104,7 +109,7 @@ pub fn renew_all(run: &Invocation) -> Outcome {
     if failures.is_empty() { Ok(Ending::Complete) } else { Err(Failure::remote(failures.join("\n"))) }
 }
 
-pub(super) fn retry<T>(attempt: impl Fn() -> Result<T, Failure>) -> Result<T, Failure> {
+pub fn retry<T>(attempt: impl Fn() -> Result<T, Failure>) -> Result<T, Failure> {
     let began = Instant::now();
     loop {
         match attempt() {
@@ -124,11 +129,19 @@ impl Creation<'_> {
         probe(&Client::at(self.connection(node)?)?, path).map_err(Failure::remote)
     }
 
-    /// Checks that a client accepts the certificate of `node` for each name of the site.
-    pub(super) fn has_names(&self, node: &NodeAddress) -> Result<(), Failure> {
-        for name in &self.names.hosts {
+    /// Checks that a client accepts the certificate of `node` for each name of the site, and for no other of the `former` ones.
+    pub(super) fn has_names(&self, node: &NodeAddress, former: &[NodeAddress]) -> Result<(), Failure> {
+        let call_as = |name: &NodeAddress| {
             let connection = Connection { server_name: Some(name.host().to_owned()), ..self.connection(node)? };
-            probe(&Client::at(connection)?, "sys/seal-status").map_err(Failure::remote)?;
+            probe(&Client::at(connection)?, "sys/seal-status").map(drop).map_err(Failure::remote)
+        };
+        self.names.hosts.iter().try_for_each(call_as)?;
+        for name in former.iter().filter(|name| !self.names.hosts.contains(name) && name.host() != node.host()) {
+            match call_as(name) {
+                Ok(()) => return Err(Failure::remote(format!("{node} still has a certificate for {}", name.host()))),
+                Err(failure) if failure.text.contains("not valid for name") => {}
+                Err(failure) => return Err(failure),
+            }
         }
         Ok(())
     }

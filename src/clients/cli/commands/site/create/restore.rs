@@ -14,6 +14,7 @@ use crate::commands::setup::steps::MachineState;
 use crate::failure::Failure;
 use crate::files::{self, read_if_present};
 use crate::named_file::InputFile;
+use crate::set_folder::SetFolder;
 use crate::survey::accepts_connections;
 use coffer_authority::NodeAddress;
 use coffer_snapshot::SnapshotOrigin;
@@ -29,14 +30,7 @@ impl Creation<'_> {
 
     pub(super) fn check_restore(&self, file: &str, states: &[MachineState]) -> Result<(), Failure> {
         self.root_authority()?;
-        let unreadable = |error: String| Failure::local(format!("-restore: {file}: {error}"));
-        let reader = InputFile::open(file.as_ref()).and_then(|file| file.reader()).map_err(|error| unreadable(error.to_string()))?;
-        if !std::path::Path::new(file).is_file() {
-            return Err(unreadable("not a regular file".to_owned()));
-        }
-        if matches!(coffer_snapshot::check(reader).map_err(|error| unreadable(error.to_string()))?, SnapshotOrigin::OfVault) {
-            return Err(unreadable("the snapshot is of Vault: see docs/tasks/move-in.md".to_owned()));
-        }
+        check_snapshot(file)?;
         if self.run.parsed.has("admin") && self.keys.read(PASSWORD)?.is_none() {
             return Err(Failure::local(format!("-admin needs the password in {}", self.keys.0.join(PASSWORD).display())));
         }
@@ -44,16 +38,7 @@ impl Creation<'_> {
         if let Some((node, _)) = self.nodes.iter().zip(states).find(|(_, state)| state.stage.is_some() && !is_resumed) {
             return Err(Failure::local(format!("{node} is set up already. To restore a running set, use `backup restore`.")));
         }
-        for listed in self.folder.nodes()? {
-            let former = NodeAddress::parse(&listed.url).map_err(Failure::local)?;
-            if !self.nodes.contains(&former) && accepts_connections(&listed.url) {
-                return Err(Failure::remote(format!(
-                    "{former}, a node of the former set, responds. Two sets would revoke each other's credentials: stop it, or see \
-                     docs/runbooks/replace-site.md#most-sites-are-lost."
-                )));
-            }
-        }
-        Ok(())
+        check_set_is_lost(&self.folder, &self.nodes)
     }
 
     pub(super) fn restore(&self, file: &str, states: &[MachineState]) -> Result<String, Failure> {
@@ -67,11 +52,7 @@ impl Creation<'_> {
         self.ask_for_shares(first)?;
         self.unseal(&Set { token: None }, &self.nodes[..1])?;
         let root = self.stored_or_new_root()?;
-        // Secondaries don't inherit the hold.
-        root.run(&["delete", "sys/hold"], None)?;
-        if root.read("sys/replication/performance/status")?["mode"] != "primary" {
-            root.write(&format!("{PRIMARY}/enable"), &json!({}))?;
-        }
+        make_primary(&root)?;
         // The snapshot has no authority of this site.
         self.store_authority(&root, first)?;
         self.join(&root, &self.nodes[1..], &states[1..], true)?;
@@ -82,7 +63,7 @@ impl Creation<'_> {
     }
 
     fn install(&self, file: &str) -> Result<(), Failure> {
-        let provisional = Set { token: Some(Secret::new(self.initialize()?.root_token)) };
+        let provisional = Set { token: self.initialize()?.root_token.map(Secret::new) };
         provisional.write(&format!("{PRIMARY}/disable"), &json!({}))?;
         // With auto-unseal, the seal's key opens the snapshot.
         let force = (self.seal_status(&self.nodes[0])?["recovery_seal"] != true).then_some("-force");
@@ -100,4 +81,40 @@ impl Creation<'_> {
         files::replace(&self.marker(), token.expose(), 0o600, None)?;
         Ok(Set { token: Some(token) })
     }
+}
+
+pub fn check_snapshot(file: &str) -> Result<(), Failure> {
+    let unreadable = |error: String| Failure::local(format!("-restore: {file}: {error}"));
+    let reader = InputFile::open(file.as_ref()).and_then(|file| file.reader()).map_err(|error| unreadable(error.to_string()))?;
+    if !std::path::Path::new(file).is_file() {
+        return Err(unreadable("not a regular file".to_owned()));
+    }
+    if matches!(coffer_snapshot::check(reader).map_err(|error| unreadable(error.to_string()))?, SnapshotOrigin::OfVault) {
+        return Err(unreadable("the snapshot is of Vault: see docs/tasks/move-in.md".to_owned()));
+    }
+    Ok(())
+}
+
+/// Checks that no listed node responds, except for the `new` ones.
+pub fn check_set_is_lost(folder: &SetFolder, new: &[NodeAddress]) -> Result<(), Failure> {
+    for listed in folder.nodes()? {
+        let former = NodeAddress::parse(&listed.url).map_err(Failure::local)?;
+        if !new.contains(&former) && accepts_connections(&listed.url) {
+            return Err(Failure::remote(format!(
+                "{former}, a node of the former set, responds. Two sets would revoke each other's credentials: stop it, or see \
+                     docs/runbooks/replace-site.md#most-sites-are-lost."
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Makes a restored cluster the primary of its set.
+pub fn make_primary(set: &Set) -> Result<(), Failure> {
+    // Secondaries don't inherit the hold.
+    set.run(&["delete", "sys/hold"], None)?;
+    if set.read("sys/replication/performance/status")?["mode"] != "primary" {
+        set.write(&format!("{PRIMARY}/enable"), &json!({}))?;
+    }
+    Ok(())
 }

@@ -1,0 +1,63 @@
+//! `site attach -restore`: begins a set again from a snapshot, with the authority and the keys of the former one.
+//!
+//! The pods of a release that waits for an invitation get an authority instead, and initialize a provisional cluster.
+
+use super::{Attachment, SET};
+use crate::commands::setup::server::{probe, store_authority};
+use crate::commands::site::chart::release::{INVITATION, Object, RESTORING, SETUP_PASSWORD};
+use crate::commands::site::create::defaults;
+use crate::commands::site::create::key_folder::PASSWORD;
+use crate::commands::site::create::programs::Set;
+use crate::commands::site::create::repair::retry;
+use crate::commands::site::create::restore::{check_set_is_lost, check_snapshot, make_primary};
+use crate::failure::Failure;
+
+impl Attachment<'_> {
+    pub(super) fn restore(&self, file: &str) -> Result<String, Failure> {
+        let (root, keys) = (self.root()?, self.release.read(Object::Keys)?);
+        check_snapshot(file)?;
+        if keys.get(RESTORING).is_none() {
+            if keys.get(INVITATION).is_some() || self.release.read(Object::Site)?.is_done() {
+                return Err(Failure::local(
+                    "The release has joined a set, or is about to. To restore a running set, use `backup restore`.",
+                ));
+            }
+            check_set_is_lost(&self.folder, &[self.settings.address()?])?;
+            self.release.update(&keys, &[(RESTORING, Some(""))])?;
+        }
+        self.folder.update_nodes(|node| node.url != self.url || node.site != self.settings.site, &[])?;
+        self.update_list()?;
+        let authority = self.settings.generate_authority(&root)?;
+        retry(|| self.release.store_authority(&self.release.read(Object::Authority)?, &authority, root.certificate(), None))?;
+        self.release.publish_unready_pods(true)?;
+        self.install(file)?;
+
+        if let Some(password) = self.keys.read(PASSWORD)? {
+            retry(|| defaults::log_in(&self.settings.admin, password.expose()))?;
+        }
+        make_primary(&SET).map_err(|failure| failure.with_advice("The data is restored. Log in as one of its users."))?;
+        retry(|| store_authority(&self.authorized_client()?, std::slice::from_ref(&self.url), &authority))?;
+        retry(|| self.describe())?;
+        retry(|| self.release.finish())?;
+        self.release.await_pods(self.timeout)?;
+        self.release.update(&self.release.read(Object::Keys)?, &[(RESTORING, None)])?;
+        Ok(format!("It has the data of {file}. Attach the other sites."))
+    }
+
+    /// Does nothing if the cluster has recovery keys, which come with the snapshot.
+    fn install(&self, file: &str) -> Result<(), Failure> {
+        let client = self.client()?;
+        let provisional = self.wait(|| {
+            let status = probe(&client, "sys/seal-status").map_err(Failure::remote)?;
+            if status["sealed"] == false && status["n"] != 0 {
+                return Ok(None);
+            }
+            let admin = self.settings.log_in(&client, self.release.read(Object::Authority)?.require(SETUP_PASSWORD)?)?;
+            self.settings.check_voters(&admin).map(|()| admin.token().cloned())
+        })?;
+        let Some(token) = provisional else { return Ok(()) };
+        self.run.warn(&format!("Restoring {file}"));
+        let restored = Set { token: Some(token) }.run(&["backup", "restore", "-skip-snapshot", "--", file], None);
+        restored.map(drop).map_err(|failure| failure.with_advice("The release needs the seal of the site that has saved the snapshot."))
+    }
+}
