@@ -3,6 +3,7 @@
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
+use crate::support::load::{Load, check_all};
 use crate::support::roles::{TIMEOUT, put, read};
 use crate::support::switchover::wait_until_healthy;
 use crate::support::sync_replication::{CONFIG, check, put_eventually, set_durability};
@@ -159,4 +160,36 @@ fn removing_a_secondary_that_durability_relies_on_needs_force() {
     put_eventually(primary, &first.root, "shared/confirmed", &json!({"v": "1"}));
     check(call("paths-filter/second", json!({"paths": "shared/", "force": true})), 200, "the only secondary");
     check(primary.put("shared/refused", &first.root, &json!({"v": "1"})), 503, "no unfiltered secondary");
+}
+
+/// The primary must not be silent for two seconds.
+mod alone {
+    use super::*;
+
+    #[test]
+    fn a_leadership_transfer_at_a_secondary_fails_no_write_that_it_has_forwarded() {
+        let folder = tempfile::tempdir().unwrap();
+        let first = start_primary(folder.path());
+        // Each copy is late, as at a distant site whose next active node has not connected yet.
+        let setting = "replication {\n  best_effort_wal_wait_duration = \"0s\"\n}\nstorage ";
+        let second = Cluster::start_with(folder.path(), "second", 3, |node| node.configure("storage ", setting));
+        let primary = first.active();
+        let token = activate(primary, &first.root, &second, "second");
+        set_durability(primary, &first.root, "sync-strict");
+        let loads = ["a", "b", "c", "d"].map(|name| Load::start(name, &second, &token));
+        for _ in 0..2 {
+            loads[0].wait_for_writes();
+            let former = second.active_index();
+            // The responses to the running writes arrive after the transfer.
+            primary.signal(Signal::SIGSTOP);
+            std::thread::sleep(std::time::Duration::from_millis(100));
+            second.nodes[former].put_ok("sys/step-down", &token, &json!({}));
+            wait_until("the node has stepped down", TIMEOUT, || second.nodes[former].get("sys/leader", "").unwrap().1["is_self"] == false);
+            primary.signal(Signal::SIGCONT);
+        }
+        for outcome in loads.map(Load::stop) {
+            assert_eq!(outcome.errors, [""; 0]);
+            check_all(primary, &first.root, &outcome.written);
+        }
+    }
 }

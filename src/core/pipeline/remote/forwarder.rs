@@ -115,26 +115,38 @@ impl PrimaryForwarder {
     /// Confirms a delegated write by this site's own copy. If that is late or fenced, the present primary confirms the write instead.
     async fn confirm(&self, mut response: PrimaryWriteResponse, group: Option<&GroupState>) -> Result<PrimaryWriteResponse, CallError> {
         let Some(delegation) = response.delegation.take() else { return Ok(response) };
-        let position = delegation.position();
-        let has_record = self.wait_until_applied(position.wal).await && self.gate.has_record(position);
-        let is_confirmed = has_record && delegation.is_confirmed_by(&self.context.store.role(), group);
+        let is_confirmed = self.confirm_by_copy(&delegation, group, self.wal_wait).await;
         metrics::counter!(DELEGATED, "confirmed_by" => if is_confirmed { "secondary" } else { "primary" }).increment(1);
-        if !is_confirmed {
-            let warnings = Box::pin(self.confirm_by_primary(delegation)).await;
-            response.warnings.extend(warnings.ok_or_else(|| CallError::Unknown(UNCONFIRMED.to_owned()))?);
+        if is_confirmed {
+            return Ok(response);
         }
-        Ok(response)
+        if let Some(warnings) = Box::pin(self.confirm_by_primary(&delegation)).await {
+            response.warnings.extend(warnings);
+            return Ok(response);
+        }
+        // After a leadership transfer, this node can't call the primary, but it gets the record from the next active node.
+        let has_transferred = self.lifecycle.node_state() != NodeState::Active;
+        if has_transferred && Box::pin(self.confirm_by_copy(&delegation, group, FAILOVER_WAIT_MAX)).await {
+            return Ok(response);
+        }
+        Err(CallError::Unknown(UNCONFIRMED.to_owned()))
+    }
+
+    async fn confirm_by_copy(&self, delegation: &Delegation, group: Option<&GroupState>, limit: Duration) -> bool {
+        let position = delegation.position();
+        let has_record = self.wait_at_most(limit, position.wal).await && self.gate.has_record(position);
+        has_record && delegation.is_confirmed_by(&self.context.store.role(), group)
     }
 
     /// Returns the warnings of the confirmation; `None` without one.
-    async fn confirm_by_primary(&self, delegation: Delegation) -> Option<Vec<String>> {
+    async fn confirm_by_primary(&self, delegation: &Delegation) -> Option<Vec<String>> {
         if self.context.store.role().is_secondary()
             && let Ok(response) = self.send(delegation.encode(), Delegation::DELIVERY).await
         {
             return Delegation::decode_reply(response).ok().map(|replied| replied.warnings);
         }
         // This cluster may have become the primary.
-        self.gate.confirm_delegated(&delegation).await.ok().map(Vec::from_iter)
+        self.gate.confirm_delegated(delegation).await.ok().map(Vec::from_iter)
     }
 
     /// Returns the secondaries that lack the record `wal`; `None` if the primary doesn't respond.
@@ -218,6 +230,10 @@ impl PrimaryForwarder {
 
     /// Waits until the shared writes up to `index` are applied. Returns false after a timeout.
     pub async fn wait_until_applied(&self, index: WalIndex) -> bool {
+        self.wait_at_most(self.wal_wait, index).await
+    }
+
+    async fn wait_at_most(&self, limit: Duration, index: WalIndex) -> bool {
         let _wait = WaitTimer::start(WaitCause::OtherSites);
         let mut applied = self.applied.clone();
         let reached = async {
@@ -227,7 +243,7 @@ impl PrimaryForwarder {
                 }
             }
         };
-        let _ = timeout(self.wal_wait, reached).await;
+        let _ = timeout(limit, reached).await;
         self.context.store.positions().performance.wal >= index
     }
 }
