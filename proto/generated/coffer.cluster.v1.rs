@@ -24,6 +24,17 @@ pub struct RawRequest {
     pub certificates: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UploadPart {
+    /// Only in the first part.
+    #[prost(message, optional, tag = "1")]
+    pub head: ::core::option::Option<RawRequest>,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub data: ::prost::bytes::Bytes,
+    /// Set in the last part. Without it, the body is incomplete.
+    #[prost(bool, tag = "3")]
+    pub is_end: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RawResponse {
     #[prost(uint32, tag = "1")]
     pub status: u32,
@@ -209,6 +220,28 @@ pub mod forward_client {
                 .insert(GrpcMethod::new("coffer.cluster.v1.Forward", "ToActive"));
             self.inner.unary(req, path, codec).await
         }
+        /// As ToActive, for a body that is too large for memory.
+        pub async fn upload(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::UploadPart>,
+        ) -> std::result::Result<tonic::Response<super::RawResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/coffer.cluster.v1.Forward/Upload",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("coffer.cluster.v1.Forward", "Upload"));
+            self.inner.client_streaming(req, path, codec).await
+        }
         /// Forwards a request about the node's own seal.
         pub async fn to_node(
             &mut self,
@@ -323,6 +356,11 @@ pub mod forward_server {
         async fn to_active(
             &self,
             request: tonic::Request<super::RawRequest>,
+        ) -> std::result::Result<tonic::Response<super::RawResponse>, tonic::Status>;
+        /// As ToActive, for a body that is too large for memory.
+        async fn upload(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::UploadPart>>,
         ) -> std::result::Result<tonic::Response<super::RawResponse>, tonic::Status>;
         /// Forwards a request about the node's own seal.
         async fn to_node(
@@ -466,6 +504,51 @@ pub mod forward_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/coffer.cluster.v1.Forward/Upload" => {
+                    #[allow(non_camel_case_types)]
+                    struct UploadSvc<T: Forward>(pub Arc<T>);
+                    impl<
+                        T: Forward,
+                    > tonic::server::ClientStreamingService<super::UploadPart>
+                    for UploadSvc<T> {
+                        type Response = super::RawResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<tonic::Streaming<super::UploadPart>>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Forward>::upload(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UploadSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.client_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

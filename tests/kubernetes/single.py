@@ -13,6 +13,13 @@ INSTALL = "helm install {} deploy/chart -f values.yaml"
 CHANGE = "helm upgrade lab deploy/chart --reuse-values"
 
 
+def machine(name: str, port: int) -> str:
+    """Returns the flags of `coffer setup` for a server beside the pods."""
+    folder = HOME / name
+    start = f"coffer server -config={folder}/coffer.hcl >{folder}/log 2>&1 & echo $! >{folder}/pid"
+    return f"-address={node.ADDRESS}:{port} -config={folder}/coffer.hcl -data={folder}/data -exec='{start}'"
+
+
 def wrong_values() -> None:
     for values, reason in [
         ("replicas=4", "replicas must be 1, 3, 5 or 7"),
@@ -81,6 +88,11 @@ def changes() -> None:
     run("helm uninstall lab && kubectl wait --for=delete pod -l app.kubernetes.io/instance=lab --timeout=2m")
     run(f"{INSTALL.format('lab')} --set host=lab.example.com --wait")
     prints("coffer kv get -field=password secret/app", "s3cr3t")
+    say("a new release with the data of the former one")
+
+    run(f"coffer site invite shop {node.ADDRESS}:18300 | coffer setup -join=- {machine('shop', 18300)}")
+    eventually("coffer health || true", "shop    streaming")
+    run("kill $(cat shop/pid)")
     delete("lab")
 
 
@@ -100,10 +112,7 @@ def released() -> None:
 
 def machines() -> None:
     """A pod joins the set of a machine with an invitation by hand, and replaces it as the primary."""
-    machine = HOME / "machine"
-    start = f"coffer server -config={machine}/coffer.hcl >{machine}/log 2>&1 & echo \\$! >{machine}/pid"
-    place = f'-address={node.ADDRESS}:18200 -config={machine}/coffer.hcl -data={machine}/data -exec="{start}"'
-    run(f"coffer setup -site=dc -admin=admin -key-shares=1 {place} >keys")
+    run(f"coffer setup -site=dc -admin=admin -key-shares=1 {machine('dc', 18200)} >keys")
     run("sed -n 's/^Password of admin: //p' keys | coffer login -method=userpass username=admin")
     run("coffer secrets enable -path=secret kv-v2 && coffer kv put secret/app password=s3cr3t")
     run(f"{INSTALL.format('edge')} --set host=edge.example.com,join=true,replicas=1")
@@ -117,7 +126,7 @@ def machines() -> None:
     run("coffer replication switchover -to=edge")
     run("sed -n 's/^Password of admin: //p' keys | coffer login -site=edge -method=userpass username=admin")
     prints("coffer kv get -site=edge -field=password secret/app", "s3cr3t")
-    run(f"kill $(cat {machine}/pid)")
+    run("kill $(cat dc/pid)")
     delete("edge")
 
 

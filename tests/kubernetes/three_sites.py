@@ -153,7 +153,8 @@ def lose_volume() -> None:
 def drill_and_back_up() -> None:
     run("coffer site drill -for=30s eu")
     await_healthy()
-    run("coffer backup save set.snap && coffer backup verify set.snap")
+    # Most of these reach a standby.
+    run("coffer backup save set.snap && for _ in 1 2 3 4 5; do coffer backup verify set.snap; done")
 
 
 def replace_authority() -> None:
@@ -191,7 +192,7 @@ def lose_all_sites() -> None:
     prints(restore, "It has the data of set.snap")
     prints("coffer kv get -field=password secret/app", "s3cr3t")
     run("helm install us deploy/chart -f values.yaml --set host=us.example.com,join=true,replicas=1 && coffer site attach us")
-    eventually("coffer health || true", "The intended site ap is not in the set.")
+    eventually("coffer health || true", "All snapshots are lost with their machines.")
 
 
 def scenario() -> None:

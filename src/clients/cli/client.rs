@@ -42,6 +42,11 @@ const IDLE_CONNECTIONS_MAX: usize = 512;
 /// Retries after status 412: the node has not applied the client's last write yet.
 const STALE_RETRIES: u32 = 2;
 
+/// A call that ends with such a status has not run.
+fn is_redirect(status: u16) -> bool {
+    matches!(status, 301 | 302 | 307 | 308)
+}
+
 /// Parts of responses that any command prints when it ends.
 #[derive(Default)]
 pub(crate) struct Notices {
@@ -197,7 +202,7 @@ impl Client {
                     self.notices.deferred.get_or_init(|| envelope);
                     Err(CallError::Deferred)
                 }
-                response if response.status < 400 => Ok(response),
+                response if response.status < 400 && !is_redirect(response.status) => Ok(response),
                 response => Err(CallError::Refused { status: response.status, head: self.head(call, &url), body: response.body }),
             };
         }
@@ -275,7 +280,7 @@ impl Client {
             true,
         )?;
         let status = response.status().as_u16();
-        if status >= 400 {
+        if status >= 300 {
             return Err(CallError::Refused {
                 status,
                 head: self.head(call, &url),
@@ -311,7 +316,7 @@ impl Client {
         )?;
         let status = response.status().as_u16();
         let body = read_body(response.body_mut()).map_err(|error| unreachable("POST", &url, &error))?;
-        if status >= 400 {
+        if status >= 300 {
             Err(CallError::Refused { status, head: self.head(&call, &url), body })
         } else {
             Ok(ApiResponse { status, body, etag: None })
@@ -407,10 +412,9 @@ impl Client {
                 request = request.header("X-Vault-Token", token.expose());
             }
             let response = send(&agent, request).map_err(|error| unreachable_through(agent.config().proxy(), method, &target, &error))?;
-            let is_redirect = matches!(response.status().as_u16(), 301 | 302 | 307 | 308);
             let next = response.headers().get("location").and_then(|value| value.to_str().ok()).map(str::to_owned);
             match next {
-                Some(next) if is_redirect && hop == 0 && !self.connection.ignores_redirects => {
+                Some(next) if is_redirect(response.status().as_u16()) && hop == 0 && !self.connection.ignores_redirects => {
                     let origin = if self.socket_of(&target).is_some() { self.connection.address.clone() } else { route::origin(&target) };
                     let next = if next.starts_with('/') { format!("{origin}{next}") } else { next };
                     if target.starts_with("https://") && next.starts_with("http://") {

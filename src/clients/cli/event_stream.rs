@@ -63,24 +63,30 @@ impl Drop for CloseGuard {
     }
 }
 
+/// Behind a load balancer, each redirect may lead to another standby.
+const REDIRECTS_MAX: usize = 30;
+
 /// Events of a subscription.
 pub struct EventStream(WebSocket<Box<dyn Stream>>);
 
 impl EventStream {
-    /// Subscribes with `call`. Follows one redirect of a standby, but never from TLS to plain HTTP.
+    /// Subscribes with `call`. Follows the redirects of standbys, but never from TLS to plain HTTP.
     ///
     /// # Errors
     /// If the server refuses, or cannot be reached.
     pub fn open(client: &Client, call: &ApiCall) -> Result<(Self, CloseGuard), SubscribeError> {
         let client = &client.at_preferred_site();
-        let url = client.url(call);
-        match connect(client, call, &url) {
-            Err(SubscribeError::Refused { location: Some(to), .. }) if url.starts_with("https://") && !to.starts_with("https://") => {
-                Err(broken(format!("redirect would cause protocol downgrade: {to}")))
+        let mut url = client.url(call);
+        for _ in 0..REDIRECTS_MAX {
+            match connect(client, call, &url) {
+                Err(SubscribeError::Refused { location: Some(to), .. }) if url.starts_with("https://") && !to.starts_with("https://") => {
+                    return Err(broken(format!("redirect would cause protocol downgrade: {to}")));
+                }
+                Err(SubscribeError::Refused { location: Some(to), .. }) => url = to,
+                connected => return connected,
             }
-            Err(SubscribeError::Refused { location: Some(to), .. }) => connect(client, call, &to),
-            connected => connected,
         }
+        connect(client, call, &url)
     }
 
     /// Waits for the next event, which is JSON. Returns `None` once the server has ended the subscription.

@@ -14,16 +14,17 @@ use tonic::{Code, Status};
 use super::connection::{Failure, origin};
 use super::dialer::{ConnectionLane, Dialer};
 use super::forward_service::{FORWARD_MESSAGE_BYTES_MAX, RESPONSE_BYTES_MAX};
-use super::metrics;
 use super::sites::PrimaryLink;
 use super::wire::cluster as wire;
 use super::wire::cluster::forward_client::ForwardClient;
+use super::{metrics, upload};
 use coffer_core::mounts::managed_keys::KeyTest;
 use coffer_core::{
     AuditTrialResult, FORWARDED_HEADER, FileReport, ForwardError, PluginFile, PrimaryWriteRequest, PrimaryWriteResponse, RawRequest,
     RawResponse, Upstream,
 };
 use coffer_raft::{Member, Peer, RaftStatus};
+use coffer_sdk::ByteStream;
 
 /// Time limit for a response. Vault has the same limit for requests.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(90);
@@ -68,8 +69,13 @@ impl Forwarder {
         let mut client = ForwardClient::with_origin(connection, origin())
             .max_decoding_message_size(RESPONSE_BYTES_MAX)
             .max_encoding_message_size(FORWARD_MESSAGE_BYTES_MAX);
-        let sent = tokio::time::timeout(FORWARD_TIMEOUT, client.to_active(raw_request(request))).await;
-        let response = sent.map_err(|_| ForwardError::Unknown("no response in time".to_owned()))?;
+        let response = if let Some(body) = request.upload.as_ref().and_then(ByteStream::take) {
+            // The time limit is that of the client's request.
+            Box::pin(client.upload(upload::encode(raw_request(request), body))).await
+        } else {
+            let sent = tokio::time::timeout(FORWARD_TIMEOUT, client.to_active(raw_request(request))).await;
+            sent.map_err(|_| ForwardError::Unknown("no response in time".to_owned()))?
+        };
         response.map(|response| raw_response(response.into_inner())).map_err(|status| outcome_of(&status))
     }
 }

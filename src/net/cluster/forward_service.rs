@@ -6,20 +6,21 @@
 use std::sync::Arc;
 
 use tokio::sync::watch;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 
-use super::Services;
 use super::listener::PeerInfo;
 use super::wire::cluster::forward_server::{Forward, ForwardServer};
 use super::wire::cluster::renewal_server::{Renewal, RenewalServer};
 use super::wire::cluster::{
     CheckPluginsReply, CheckPluginsRequest, Header, RawRequest, RawResponse, RenewReply, RenewRequest, TestManagedKeyReply,
-    TestManagedKeyRequest, TryAuditReply, TryAuditRequest,
+    TestManagedKeyRequest, TryAuditReply, TryAuditRequest, UploadPart,
 };
+use super::{Services, upload};
 use coffer_core::mounts::managed_keys::KeyTest;
 use coffer_core::{self as core, AuditTrialResult, FORWARDED_HEADER, PeerNodeService, RequestServer};
 use coffer_crypto::cert::PeerId;
 use coffer_raft::RaftStatus;
+use coffer_sdk::ByteStream;
 use coffer_types::limits::BODY_BYTES_MAX;
 
 /// Maximum size of a forwarded request, in bytes: a body of maximum size with its headers.
@@ -54,7 +55,7 @@ pub(super) struct ForwardService {
 const NODE_ENDPOINTS: [&str; 2] = ["/v1/sys/seal-status", "/v1/sys/unseal"];
 
 impl ForwardService {
-    async fn serve(&self, request: RawRequest) -> Result<Response<RawResponse>, Status> {
+    async fn serve(&self, request: RawRequest, upload: Option<ByteStream>) -> Result<Response<RawResponse>, Status> {
         let mut headers: Vec<(String, Vec<u8>)> = request.headers.into_iter().map(|header| (header.name, header.value.to_vec())).collect();
         headers.push((FORWARDED_HEADER.to_owned(), b"1".to_vec()));
         let request = core::RawRequest {
@@ -65,7 +66,7 @@ impl ForwardService {
             remote: request.remote,
             // Only nodes of this cluster can call this service: see `listener`.
             certificates: request.certificates.into(),
-            upload: None,
+            upload,
         };
         let response = self.requests.serve(request).await.ok_or_else(not_active)?;
         Ok(Response::new(RawResponse {
@@ -82,7 +83,15 @@ impl Forward for ForwardService {
         if !self.node.is_active() {
             return Err(not_active());
         }
-        self.serve(request.into_inner()).await
+        self.serve(request.into_inner(), None).await
+    }
+
+    async fn upload(&self, request: Request<Streaming<UploadPart>>) -> Result<Response<RawResponse>, Status> {
+        if !self.node.is_active() {
+            return Err(not_active());
+        }
+        let (head, body) = upload::decode(request.into_inner()).await?;
+        self.serve(head, Some(body)).await
     }
 
     async fn to_node(&self, request: Request<RawRequest>) -> Result<Response<RawResponse>, Status> {
@@ -97,7 +106,7 @@ impl Forward for ForwardService {
         if !NODE_ENDPOINTS.contains(&request.uri.as_str()) {
             return Err(Status::permission_denied("only the active node accepts this request"));
         }
-        self.serve(request).await
+        self.serve(request, None).await
     }
 
     async fn check_plugins(&self, request: Request<CheckPluginsRequest>) -> Result<Response<CheckPluginsReply>, Status> {

@@ -22,6 +22,7 @@
 //! the meaning of messages (`raft`, `shipping`, `core`), storing identities (`core`).
 
 pub mod tls;
+mod upload;
 
 mod call_stream;
 mod connection;

@@ -51,7 +51,9 @@ pub async fn forward_request(core: &Core, active: Option<&ActiveNode>, raw: RawR
     let to = redirect(&if is_websocket { address.replacen("http", "ws", 1) } else { address.clone() }, &redirected_uri(&raw));
     // The active node has authorized the request, and this node serves it.
     let is_snapshot = path == SNAPSHOT && matches!(raw.method.as_str(), "GET" | "HEAD");
-    if wants_no_forwarding || takes_snapshot(path) && !is_snapshot || raw.method == "GET" && raw.uri.contains(EVENTS) {
+    // If all nodes have the address of their load balancer, a redirect leads to any of them.
+    let is_relayed = raw.upload.is_some() && *address == core.context().own_api_addr();
+    if wants_no_forwarding || takes_snapshot(path) && !is_snapshot && !is_relayed || raw.method == "GET" && raw.uri.contains(EVENTS) {
         return ForwardOutcome::Answered(to.into_raw());
     }
     let token = parse::token(&raw).ok().flatten();
@@ -65,7 +67,7 @@ pub async fn forward_request(core: &Core, active: Option<&ActiveNode>, raw: RawR
             // Reads can be repeated even if their outcome is unknown, but not with a limited-use token, which would lose two uses.
             let may_repeat = || only_reads && !token.is_some_and(|token| core.may_count_uses(&token));
             // Redirecting clients to an unreachable node helps only once this has lasted for a while.
-            if matches!(error, ForwardError::Unknown(_)) && !may_repeat() {
+            if is_relayed || matches!(error, ForwardError::Unknown(_)) && !may_repeat() {
                 ForwardOutcome::Answered(response)
             } else {
                 ForwardOutcome::NotYet(response)

@@ -8,6 +8,7 @@ use crate::support::auto_failover::wait_until_ready;
 use crate::support::failing_primary::{enable_auto_failover, is_primary};
 use crate::support::relay::Relay;
 use crate::support::roles::TIMEOUT;
+use crate::support::scripted_server::ScriptedServer;
 use crate::support::sync_replication::{CONFIG, check, put_eventually};
 use coffer_testkit::cluster::performance::{activate, activation_token, enable_primary, enable_secondary, start_primary, status};
 use coffer_testkit::cluster::{Cluster, Node};
@@ -79,4 +80,32 @@ fn an_activation_refuses_an_outer_address_that_leads_nowhere_or_to_another_site(
     let own = third.nodes[0].port + 1;
     restart_with(&mut third, own);
     enable_secondary(&third, &token);
+}
+
+#[test]
+fn a_standby_forwards_a_snapshot_if_all_nodes_have_one_address() {
+    let folder = tempfile::tempdir().unwrap();
+    let balancer = format!("http://127.0.0.1:{}", free_ports());
+    let cluster = Cluster::start_with(folder.path(), "first", 3, |node| node.env.push(("COFFER_API_ADDR", balancer.clone())));
+    let file = folder.path().join("saved.snap").display().to_string();
+    let coffer = |args: &[&str]| cluster.standby().coffer(args, &[("VAULT_TOKEN", &cluster.root)]);
+    cluster.active().put_ok("sys/mounts/shared", &cluster.root, &json!({"type": "kv"}));
+    cluster.active().put_ok("shared/large", &cluster.root, &json!({ "v": "x".repeat(900_000) }));
+    assert_eq!(coffer(&["backup", "save", &file]).0, 0);
+    cluster.active().put_ok("shared/later", &cluster.root, &json!({"v": 1}));
+    assert!(coffer(&["backup", "verify", &file]).1.contains("Success! Verified"));
+
+    // A redirect that is not followed has done nothing.
+    let standby =
+        ScriptedServer::start(|_| "HTTP/1.1 307 Temporary Redirect\r\nlocation: /v1/other\r\ncontent-length: 0\r\n\r\n".to_owned());
+    let address = format!("-address={}", standby.url);
+    for args in [["backup", "restore", &address, &file], ["write", "-f", &address, "sys/rotate"]] {
+        let (code, output) = coffer(&args);
+        assert!(code == 2 && output.contains("Code: 307"), "{output}");
+    }
+    let (code, output) = coffer(&["backup", "restore", &file]);
+    assert_eq!(code, 0, "{output}");
+    wait_until("the later secret is gone", TIMEOUT, || {
+        cluster.standby().get("shared/later", &cluster.root).is_some_and(|(code, _)| code == 404)
+    });
 }

@@ -47,7 +47,7 @@ pub struct RawRequest {
     pub remote: String,
     /// As in [`ClientConnection`](coffer_sdk::ClientConnection), for the connection to the first node.
     pub certificates: Arc<[Bytes]>,
-    /// A body that is too large for memory. It is never forwarded: clients are redirected to the active node.
+    /// A body that is too large for memory. It can be forwarded only once.
     pub upload: Option<ByteStream>,
 }
 

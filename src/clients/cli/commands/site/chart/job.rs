@@ -46,11 +46,10 @@ fn run(run: &mut Invocation) -> Outcome {
     let (run, release) = (&*run, &Release::of_pod(run.arg(0))?);
     let attempt = || {
         let site = release.read(Object::Site)?;
-        if site.is_done() {
-            return Ok(());
+        if !site.is_done() {
+            let job = Job { run, release, settings: site.settings()? };
+            if job.settings.joins { job.join() } else { job.begin_set() }?;
         }
-        let job = Job { run, release, settings: site.settings()? };
-        if job.settings.joins { job.join() } else { job.begin_set() }?;
         release.finish()
     };
     persist(attempt, |reason| {

@@ -249,7 +249,6 @@ impl Release {
     /// Waits until all pods are ready, and have the present settings. Returns at once in a pod.
     pub fn await_pods(&self, timeout: std::time::Duration) -> Result<(), Failure> {
         let Access::Kubectl(flags) = &self.access else { return Ok(()) };
-        // `rollout status` rejects a release whose pods are updated by hand.
         let settings = self.read(Object::Site)?.settings()?;
         let (ready, timeout) = (format!("--for=jsonpath={{.status.readyReplicas}}={}", settings.replicas), timeout.as_secs());
         for condition in [ready.replace("readyReplicas", "updatedReplicas"), ready] {

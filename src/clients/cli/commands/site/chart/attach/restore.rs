@@ -10,6 +10,7 @@ use crate::commands::site::create::key_folder::PASSWORD;
 use crate::commands::site::create::programs::Set;
 use crate::commands::site::create::repair::retry;
 use crate::commands::site::create::restore::{check_set_is_lost, check_snapshot, make_primary};
+use crate::commands::site::description::{self, CONFIG};
 use crate::failure::Failure;
 
 impl Attachment<'_> {
@@ -37,7 +38,10 @@ impl Attachment<'_> {
         }
         make_primary(&SET).map_err(|failure| failure.with_advice("The data is restored. Log in as one of its users."))?;
         retry(|| store_authority(&self.authorized_client()?, std::slice::from_ref(&self.url), &authority))?;
-        retry(|| self.describe())?;
+        if self.settings.applies_defaults {
+            retry(|| defaults::apply(self.run, &SET, self.settings.volume_bytes))?;
+            SET.write(CONFIG, &description::of_site(&self.settings.site, std::slice::from_ref(&self.url)))?;
+        }
         retry(|| self.release.finish())?;
         self.release.await_pods(self.timeout)?;
         self.release.update(&self.release.read(Object::Keys)?, &[(RESTORING, None)])?;
