@@ -71,7 +71,15 @@ def check_monitor() -> None:
         [port] = [port["containerPort"] for port in pod["spec"]["containers"][0]["ports"] if port["name"] == endpoint["port"]]
         read = f"coffer read -address=https://{pod['status']['podIP']}:{port} -ca-cert=monitor.crt -tls-server-name={name} -format=raw"
         prints(f"VAULT_TOKEN=none {read} {endpoint['path'].removeprefix('/v1/')} format=prometheus", "vault_core_unsealed")
-        fails(f"{read} sys/seal-status", "")
+        fails(f"{read} sys/seal-status", "No value found")
+
+
+def subscribe_to_events() -> None:
+    """Only the active pod has events, and the service may choose another one after each redirect."""
+    for _ in range(4):
+        run("timeout 60 coffer events subscribe 'kv*' >events 2>&1 & echo $! >events.pid")
+        eventually("coffer kv put secret/event a=b && cat events", "secret/data/event")
+        run("kill $(cat events.pid)")
 
 
 def read_secret_in_pod() -> None:
@@ -97,7 +105,7 @@ def add_sites() -> None:
         prints(f"coffer kv get -site={site} -field=password secret/app", "s3cr3t")
         assert not get(f"service {site}")["spec"].get("publishNotReadyAddresses")
         assert "WARNING" not in run(f"kubectl logs --tail=-1 -l app.kubernetes.io/instance={site},app.kubernetes.io/component=setup")
-    fails("coffer operator restart -all -exec=true", "")
+    fails("coffer operator restart -all -dry-run", "shares its address with another node")
     prints("coffer site attach us/coffer/us", "The set is protected.")
 
 
@@ -196,7 +204,7 @@ def lose_all_sites() -> None:
 
 
 def scenario() -> None:
-    first = [install, check_monitor, read_secret_in_pod, add_sites, check_for_leaks]
+    first = [install, check_monitor, subscribe_to_events, read_secret_in_pod, add_sites, check_for_leaks]
     for step in [
         *first,
         upgrade,

@@ -1,4 +1,4 @@
-//! Whether a rolling update may continue after this node.
+//! Readiness of this node for the next step of a rolling update.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -61,11 +61,12 @@ fn check_features(set: &Set, settings: &Settings, findings: &mut Findings) {
     }
 }
 
-/// Compares only the numbers of addresses: the operator may know a node by another one than its own, and the pods of a site share one.
+/// Compares only the numbers, because the operator may know a node by another address than its own.
 fn check_nodes(site: &Site, intended: &BTreeSet<String>, findings: &mut Findings) {
-    let addresses = BTreeSet::from_iter(site.nodes.iter().filter(|node| !node.is_only_listed).map(|node| node.api_address.as_str()));
-    let members = Vec::from_iter(addresses);
-    if site.state == SiteState::Unreachable || members.is_empty() || members.len() == intended.len() {
+    let members = Vec::from_iter(site.nodes.iter().filter(|node| !node.is_only_listed).map(|node| node.api_address.as_str()));
+    // The pods of a site are one address.
+    let is_one_address = intended.len() == 1 && members.iter().all(|url| intended.contains(*url));
+    if site.state == SiteState::Unreachable || members.is_empty() || members.len() == intended.len() || is_one_address {
         return;
     }
     let (id, has, should) = (&site.id, members.len(), intended.len());

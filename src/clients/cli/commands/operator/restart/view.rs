@@ -55,7 +55,12 @@ impl View {
                 let by_instance = nodes.iter().zip(statuses).find(|(_, status)| is_same(status)).map(|(listed, _)| listed.url());
                 let Some(url) = unmatched.take(by_instance.unwrap_or(node.api_address.trim_end_matches('/'))) else {
                     let Node { name, api_address, .. } = node;
-                    return Err(Failure::remote(format!("{name} at {} ({api_address}) is not in the list of nodes: add it.", site.id)));
+                    let reason = if nodes.iter().any(|listed| listed.url() == api_address) {
+                        "shares its address with another node: list each node by its own, or for pods use `kubectl rollout restart`"
+                    } else {
+                        "is not in the list of nodes: add it"
+                    };
+                    return Err(Failure::remote(format!("{name} at {} ({api_address}) {reason}.", site.id)));
                 };
                 url.clone_into(&mut node.api_address);
             }

@@ -266,7 +266,7 @@ impl<'a> Creation<'a> {
         Ok(self.names.issuer(&self.folder.authority()?.ok_or_else(missing)?))
     }
 
-    /// Gives the cluster of `node` an authority with which that node renews its certificate.
+    /// Stores the authority with which `node` renews its certificate.
     fn store_authority(&self, set: &Set, node: &NodeAddress) -> Result<(), Failure> {
         let authority = self.root_authority()?.generate_intermediate(self.site, std::slice::from_ref(node), SystemClock.now())?;
         let request =

@@ -222,7 +222,7 @@ impl<'a> Attachment<'a> {
         Ok(())
     }
 
-    /// Gives the release an authority of the present root, for its present hosts.
+    /// Replaces the release's authority if the root or the site's hosts have changed.
     fn update_authority(&self) -> Result<(), Failure> {
         let (root, secret) = (self.root()?, self.release.read(Object::Authority)?);
         let former = secret.authority()?.filter(|former| self.settings.check_authority(former).is_ok());
