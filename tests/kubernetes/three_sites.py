@@ -201,6 +201,8 @@ def lose_all_sites() -> None:
     prints("coffer kv get -field=password secret/app", "s3cr3t")
     run("helm install us deploy/chart -f values.yaml --set host=us.example.com,join=true,replicas=1 && coffer site attach us")
     eventually("coffer health || true", "All snapshots are lost with their machines.")
+    run("coffer write sys/replication/config durability=async && coffer site remove -force us")
+    fails("coffer site attach us", "If the site was removed")
 
 
 def scenario() -> None:

@@ -108,7 +108,15 @@ impl<'a> Attachment<'a> {
             self.await_job()?;
         }
         self.take_keys()?;
-        if self.settings.is_internal() && self.folder.urls_of(&self.settings.site)? == [self.url.as_str()] && self.check_member().is_err() {
+        // A removed site still responds with its id, and must get neither an authority nor the operator's token.
+        if self.folder.urls_of(&self.settings.site)?.is_empty() {
+            let (folder, site) = (self.folder.path().display(), &self.settings.site);
+            return Err(Failure::local(format!(
+                "{folder} has no site {site:?}: set COFFER_SET. If the site was removed, delete its data and install it again, as in \
+                 docs/tasks/kubernetes.md#a-lost-site"
+            )));
+        }
+        if !self.settings.joins && self.settings.is_internal() && self.check_member().is_err() {
             return Ok(format!("This computer can't reach it, so you are not logged in.\n{}", self.keys.advice()));
         }
         retry(|| self.check_member())?;
