@@ -28,8 +28,14 @@ fn the_advice_for_a_failing_database_works() {
         database.0.port
     ));
     database.set_gate("fail");
-    operator.run("coffer read database/creds/app; coffer read -namespace=team database/creds/app; coffer namespace delete team");
     assert!(advice(&operator, "rotation_failing", "the gate is closed").starts_with("Repair the external system."));
+    database.set_gate("open");
+    ends(&operator);
+
+    // After the minutes that leases need to become irrevocable, the next retry of a rotation would be minutes away too.
+    operator.run("coffer delete database/static-roles/fixed");
+    database.set_gate("fail");
+    operator.run("coffer read database/creds/app; coffer read -namespace=team database/creds/app; coffer namespace delete team");
     operator.prints(&commands(&advice(&operator, "job_failing", ""))[0], "the gate is closed");
     let irrevocable = commands(&advice_within(&operator, "irrevocable_leases", ": 2", "", IRREVOCABLE_AFTER));
 

@@ -103,6 +103,9 @@ fn the_runbook_leads_back_from_the_loss_of_one_site_of_most_and_of_all() {
     operator.run(one);
     is_whole();
 
+    // Either site may have taken over, and the runbook's example has lost its primary.
+    operator.eventually("coffer replication switchover -to=eu", "");
+    is_whole();
     operator.run(&stop("10.0.1.4 10.0.1.5 10.0.1.6 10.0.3.1"));
     operator.run(&most.replace("10.0.1.4", "10.0.1.10"));
     is_whole();
