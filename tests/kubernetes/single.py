@@ -103,7 +103,8 @@ def released() -> None:
     run("coffer secrets enable -path=secret kv-v2 && coffer write sys/replication/config durability=sync portable=true")
     run("coffer login -method=userpass username=admin password=@.config/coffer/set-keys/admin-password")
     prints("kubectl exec old-0 -- coffer version", "v0.3.0")
-    with without_failed_writes("upgrade of two sites from 0.3.0", ["old.example.com", "us.example.com"], is_released=True):
+    # Only at the primary: a secondary of 0.3.0 that hands over may leave the outcome of a synchronous write unknown.
+    with without_failed_writes("upgrade of two sites from 0.3.0", ["old.example.com"], is_released=True):
         for site in ("us", "old"):
             run(f"helm upgrade {site} deploy/chart --reuse-values --set image.tag=next --wait")
     run("coffer operator finish-upgrade -non-interactive")
