@@ -33,14 +33,15 @@ impl Attachment<'_> {
         self.release.publish_unready_pods(true)?;
         self.install(file)?;
 
+        // Each pod unseals itself again, so any of these calls may reach a sealed one.
         if let Some(password) = self.keys.read(PASSWORD)? {
             retry(|| defaults::log_in(&self.settings.admin, password.expose()))?;
         }
-        make_primary(&SET).map_err(|failure| failure.with_advice("The data is restored. Log in as one of its users."))?;
+        retry(|| make_primary(&SET)).map_err(|failure| failure.with_advice("The data is restored. Log in as one of its users."))?;
         retry(|| store_authority(&self.authorized_client()?, std::slice::from_ref(&self.url), &authority))?;
         if self.settings.applies_defaults {
             retry(|| defaults::apply(self.run, &SET, self.settings.volume_bytes))?;
-            SET.write(CONFIG, &description::of_site(&self.settings.site, std::slice::from_ref(&self.url)))?;
+            retry(|| SET.write(CONFIG, &description::of_site(&self.settings.site, std::slice::from_ref(&self.url))))?;
         }
         retry(|| self.release.finish())?;
         self.release.await_pods(self.timeout)?;
