@@ -22,7 +22,6 @@
 //! the meaning of messages (`raft`, `shipping`, `core`), storing identities (`core`).
 
 pub mod tls;
-mod upload;
 
 mod call_stream;
 mod connection;
@@ -45,6 +44,7 @@ mod raft_transport;
 mod renew;
 mod sites;
 mod snapshot;
+mod upload;
 mod voter;
 mod wire;
 

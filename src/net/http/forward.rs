@@ -66,7 +66,7 @@ pub async fn forward_request(core: &Core, active: Option<&ActiveNode>, raw: RawR
             let response = status::forward(&error).unwrap_or(to).into_raw();
             // Reads can be repeated even if their outcome is unknown, but not with a limited-use token, which would lose two uses.
             let may_repeat = || only_reads && !token.is_some_and(|token| core.may_count_uses(&token));
-            // Redirecting clients to an unreachable node helps only once this has lasted for a while.
+            // Redirecting clients to an unreachable node helps only once this has lasted for a while. An upload can't be sent again.
             if is_relayed || matches!(error, ForwardError::Unknown(_)) && !may_repeat() {
                 ForwardOutcome::Answered(response)
             } else {

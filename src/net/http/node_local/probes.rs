@@ -1,4 +1,5 @@
-//! `sys/live` and `sys/ready`: probes that return 200 or 503. Many callers use them every few seconds, so they do no work.
+//! `sys/live` and `sys/ready`: probes that return 200 or 503. Many callers use them every few seconds, so they do no work,
+//! except that [`rollout`] queries the other nodes until it has passed once.
 //!
 //! Not here: `sys/health`, which has a status for each state (`health`).
 

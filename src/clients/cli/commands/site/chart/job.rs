@@ -174,7 +174,7 @@ impl Job<'_> {
         self.release.update(&secret, &[(SETUP_PASSWORD, Some(generate_password()?.expose()))])
     }
 
-    /// The service leads to no pod until the site is set up.
+    /// Returns a client for the first pod, because the service leads to no pod at first.
     fn client(&self, secret: &Entries) -> Result<Client, Failure> {
         self.settings.client(&self.settings.first_pod, secret.require(CA_CERT)?)
     }

@@ -23,7 +23,7 @@ use coffer_types::Secret;
 const PRIMARY: &str = "sys/replication/performance/primary";
 
 impl Creation<'_> {
-    /// Exists while a restore is incomplete. Has the root token, once there is one.
+    /// Exists while a restore is incomplete. Contains the root token after its generation.
     fn marker(&self) -> PathBuf {
         beside(&self.folder, "restoring")
     }
@@ -102,7 +102,7 @@ pub fn check_set_is_lost(folder: &SetFolder, new: &[NodeAddress]) -> Result<(), 
         if !new.contains(&former) && accepts_connections(&listed.url) {
             return Err(Failure::remote(format!(
                 "{former}, a node of the former set, responds. Two sets would revoke each other's credentials: stop it, or see \
-                     docs/runbooks/replace-site.md#most-sites-are-lost."
+                 docs/runbooks/replace-site.md#most-sites-are-lost."
             )));
         }
     }

@@ -129,7 +129,10 @@ impl<'a> Attachment<'a> {
         if let Some(password) = password.as_ref().filter(|_| is_only_site) {
             defaults::log_in(&self.settings.admin, password.expose())?;
         }
-        self.describe()?;
+        // A set without a description gets one with `site protect`.
+        if description::has_any_site(&SET.read(CONFIG)?) {
+            self.describe()?;
+        }
         Ok(if self.settings.joins {
             defaults::protect(self.run, &SET, password)?.to_owned()
         } else if is_only_site && password.is_some() {
@@ -257,11 +260,7 @@ impl<'a> Attachment<'a> {
         }
     }
 
-    /// A set without a description gets one with `site protect`.
     fn describe(&self) -> Result<(), Failure> {
-        if !description::has_any_site(&SET.read(CONFIG)?) {
-            return Ok(());
-        }
         SET.write(CONFIG, &description::of_site(&self.settings.site, std::slice::from_ref(&self.url)))
     }
 

@@ -10,7 +10,6 @@ use crate::commands::site::create::key_folder::PASSWORD;
 use crate::commands::site::create::programs::Set;
 use crate::commands::site::create::repair::retry;
 use crate::commands::site::create::restore::{check_set_is_lost, check_snapshot, make_primary};
-use crate::commands::site::description::{self, CONFIG};
 use crate::failure::Failure;
 
 impl Attachment<'_> {
@@ -41,7 +40,7 @@ impl Attachment<'_> {
         retry(|| store_authority(&self.authorized_client()?, std::slice::from_ref(&self.url), &authority))?;
         if self.settings.applies_defaults {
             retry(|| defaults::apply(self.run, &SET, self.settings.volume_bytes))?;
-            retry(|| SET.write(CONFIG, &description::of_site(&self.settings.site, std::slice::from_ref(&self.url))))?;
+            retry(|| self.describe())?;
         }
         retry(|| self.release.finish())?;
         self.release.await_pods(self.timeout)?;
