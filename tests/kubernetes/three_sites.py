@@ -161,6 +161,7 @@ def lose_volume() -> None:
 def drill_and_back_up() -> None:
     run("coffer site drill -for=30s eu")
     await_healthy()
+    run("coffer backup save former.snap")
     # Most of these reach a standby.
     run("coffer backup save set.snap && for _ in 1 2 3 4 5; do coffer backup verify set.snap; done")
 
@@ -197,6 +198,13 @@ def lose_all_sites() -> None:
     run(replacement.splitlines()[0])
     fails(restore, "a node of the former set, responds")
     erase("us", "ap")
+    fails(restore.replace("-restore", "-durability=sync -restore"), "applies only to a further site")
+    # A password that the snapshot lacks must not lock the administrator out.
+    password = ".config/coffer/set-keys/admin-password"
+    run(f"mv {password} password && echo -n outdated >{password} && rm .vault-token")
+    fails(restore, "The data is restored. Log in as one of its users.")
+    run(f"mv password {password}")
+    fails(restore.replace("set.snap", "former.snap"), "has restored another snapshot than former.snap")
     prints(restore, "It has the data of set.snap")
     prints("coffer kv get -field=password secret/app", "s3cr3t")
     run("helm install us deploy/chart -f values.yaml --set host=us.example.com,join=true,replicas=1 && coffer site attach us")

@@ -65,14 +65,18 @@ fn a_machine_that_is_not_ready_is_named_before_anything_changes() {
 
 /// Kills the command after each change on a machine, once. The output of that step is lost.
 fn create_with_kills(operator: &Operator, flags: &str, kills: usize) {
+    let command = command_with_kills(operator, flags);
+    (0..kills).for_each(|_| assert!(!operator.attempt(&command).0));
+    operator.prints(&command, "Success!");
+}
+
+fn command_with_kills(operator: &Operator, flags: &str) -> String {
     let killer = r#"out=$(bash $MACHINES/ssh "$@") || exit
         mark=$HOME/killed-$(echo "$*" | cksum | cut -d' ' -f1)
         case "$*" in *version|*check*) ;; *) [ -e $mark ] || { touch $mark; kill -9 $(cat $HOME/pid); exit 1; } ;; esac
         echo "$out""#;
     fs::write(operator.home.path().join("killer"), killer).unwrap();
-    let command = format!("echo $$ >pid; export MACHINES; exec coffer site create -exec='bash killer {{address}} sudo coffer' {flags}");
-    (0..kills).for_each(|_| assert!(!operator.attempt(&command).0));
-    operator.prints(&command, "Success!");
+    format!("echo $$ >pid; export MACHINES; exec coffer site create -exec='bash killer {{address}} sudo coffer' {flags}")
 }
 
 #[test]
@@ -136,11 +140,14 @@ fn the_runbook_leads_back_from_the_loss_of_all_sites() {
 fn a_restore_with_auto_unseal_continues_after_each_kill() {
     let operator = Operator::new(3);
     operator.run(&format!("coffer {CREATE} {NEW_SET} -include=seal.hcl eu $m0"));
-    operator.run(
-        "coffer secrets enable kv && coffer kv put kv/a v=retained && coffer backup save set.snap; ssh $m0 sudo systemctl stop coffer",
-    );
-    let flags = NEW_SET.replace("-new", "-restore=set.snap");
-    create_with_kills(&operator, &format!("{flags} eu $m1 $m2"), 4);
+    operator
+        .run("coffer secrets enable kv && coffer backup save empty.snap && coffer kv put kv/a v=retained && coffer backup save set.snap");
+    operator.run("ssh $m0 sudo systemctl stop coffer");
+    let flags = format!("{} eu $m1 $m2", NEW_SET.replace("-new", "-restore=set.snap"));
+    let command = command_with_kills(&operator, &flags);
+    (0..2).for_each(|_| assert!(!operator.attempt(&command).0));
+    operator.fails(&command.replace("set.snap", "empty.snap"), "has restored another snapshot than empty.snap");
+    create_with_kills(&operator, &flags, 2);
     operator.prints("coffer kv get kv/a; grep -c unauthenticated $d1/etc/coffer.hcl || true", "retained … 0");
     operator.eventually("coffer health", "Healthy");
 }

@@ -29,7 +29,7 @@ pub const CA_CERT: &str = "ca.crt";
 pub const CA_KEY: &str = "ca.key";
 /// In [`Object::Keys`]: the invitation. In [`Object::Authority`]: its id.
 pub const INVITATION: &str = "invitation";
-/// In [`Object::Keys`]: exists while a restore is incomplete.
+/// In [`Object::Keys`]: exists while a restore is incomplete. Contains the digest of the snapshot that was sent last.
 pub const RESTORING: &str = "restoring";
 /// In [`Object::Authority`]: the administrator's password until the site is set up.
 pub const SETUP_PASSWORD: &str = "setup-password";

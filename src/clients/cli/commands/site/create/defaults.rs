@@ -64,10 +64,13 @@ pub fn protect(run: &Invocation, set: &Set, password: Option<Secret<String>>) ->
         None if sites >= 3 => {
             run.warn(set.run(&["site", "protect"], None)?.expose().trim_end());
             let token = set.read("auth/token/lookup-self")?;
+            if token["portable"] == true {
+                return Ok("The set is protected.");
+            }
             let admin = token["path"].as_str().and_then(|path| path.strip_prefix("auth/userpass/login/")).zip(password);
             Ok(match admin.map(|(name, password)| log_in(name, password.expose())) {
                 Some(Ok(_)) => "The set is protected. You are logged in again, with a token for all sites.",
-                _ => "The set is protected.",
+                _ => "The set is protected. Your token is valid at one site only: log in again for one that all sites accept.",
             })
         }
         _ => {

@@ -125,9 +125,7 @@ impl<'a> Creation<'a> {
         if let Some(flag) = FIRST_SITE_FLAGS.iter().find(|flag| run.parsed.has(flag) && !is_first) {
             return Err(Failure::local(format!("-{flag} applies only with -new or -restore")));
         }
-        if run.text("durability").is_some_and(|level| !["async", "sync"].contains(&level) || is_first) {
-            return Err(Failure::local("-durability must be async or sync, and applies only to a further site"));
-        }
+        check_durability(run, !is_first)?;
         if run.parsed.has("lost") && is_first {
             return Err(Failure::local("-lost applies only to a set that still has a site, without -new and -restore"));
         }
@@ -338,6 +336,13 @@ impl<'a> Creation<'a> {
         let args = Vec::from_iter(["operator", "unseal", "-all"].into_iter().chain(nodes.iter().map(String::as_str)));
         set.run(&args, Some(shares.expose().as_str()).filter(|shares| !shares.is_empty())).map(drop)
     }
+}
+
+pub(super) fn check_durability(run: &Invocation, is_further_site: bool) -> Result<(), Failure> {
+    if run.text("durability").is_some_and(|level| !["async", "sync"].contains(&level) || !is_further_site) {
+        return Err(Failure::local("-durability must be async or sync, and applies only to a further site"));
+    }
+    Ok(())
 }
 
 fn show_result(run: &Invocation, site: &str, result: &str) {

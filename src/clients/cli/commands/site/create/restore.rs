@@ -23,14 +23,18 @@ use coffer_types::Secret;
 const PRIMARY: &str = "sys/replication/performance/primary";
 
 impl Creation<'_> {
-    /// Exists while a restore is incomplete. Contains the root token after its generation.
+    /// Exists while a restore is incomplete. Contains the digest of the snapshot.
     fn marker(&self) -> PathBuf {
         beside(&self.folder, "restoring")
     }
 
+    fn root_token_file(&self) -> PathBuf {
+        beside(&self.folder, "restoring-token")
+    }
+
     pub(super) fn check_restore(&self, file: &str, states: &[MachineState]) -> Result<(), Failure> {
         self.root_authority()?;
-        check_snapshot(file)?;
+        let digest = check_snapshot(file)?;
         if self.run.parsed.has("admin") && self.keys.read(PASSWORD)?.is_none() {
             return Err(Failure::local(format!("-admin needs the password in {}", self.keys.0.join(PASSWORD).display())));
         }
@@ -38,13 +42,16 @@ impl Creation<'_> {
         if let Some((node, _)) = self.nodes.iter().zip(states).find(|(_, state)| state.stage.is_some() && !is_resumed) {
             return Err(Failure::local(format!("{node} is set up already. To restore a running set, use `backup restore`.")));
         }
+        if states[0].stage == Some(Stage::Done) && read_if_present(&self.marker())? != Some(digest) {
+            return Err(other_snapshot(file));
+        }
         check_set_is_lost(&self.folder, &self.nodes)
     }
 
     pub(super) fn restore(&self, file: &str, states: &[MachineState]) -> Result<String, Failure> {
         let first = &self.nodes[0];
         if states[0].stage != Some(Stage::Done) {
-            files::replace(&self.marker(), "", 0o600, None)?;
+            files::replace(&self.marker(), &check_snapshot(file)?, 0o600, None)?;
             self.folder.update_nodes(|node| node.url != first.api_url() || node.site != self.site, &[])?;
             self.install(file)?;
             self.step(first, "confirm", &[], "")?;
@@ -57,6 +64,7 @@ impl Creation<'_> {
         self.store_authority(&root, first)?;
         self.join(&root, &self.nodes[1..], &states[1..], true)?;
         self.finish_first_site(&root, states)?;
+        files::remove(&self.root_token_file())?;
         files::remove(&self.marker())?;
         let user = self.run.text("admin").unwrap_or("root, until you run `token revoke -self`");
         Ok(format!("It has the data of {file}. You are logged in as {user}. Create the other sites."))
@@ -73,26 +81,34 @@ impl Creation<'_> {
     }
 
     fn stored_or_new_root(&self) -> Result<Set, Failure> {
-        let stored = Set { token: read_if_present(&self.marker())?.filter(|token| !token.is_empty()).map(Secret::new) };
+        let stored = Set { token: read_if_present(&self.root_token_file())?.map(Secret::new) };
         if stored.token.is_some() && stored.read("auth/token/lookup-self").is_ok() {
             return Ok(stored);
         }
         let token = self.root_token(&self.nodes[..1])?;
-        files::replace(&self.marker(), token.expose(), 0o600, None)?;
+        files::replace(&self.root_token_file(), token.expose(), 0o600, None)?;
         Ok(Set { token: Some(token) })
     }
 }
 
-pub fn check_snapshot(file: &str) -> Result<(), Failure> {
+/// Returns the digest of the snapshot, in hexadecimal.
+pub fn check_snapshot(file: &str) -> Result<String, Failure> {
     let unreadable = |error: String| Failure::local(format!("-restore: {file}: {error}"));
     let reader = InputFile::open(file.as_ref()).and_then(|file| file.reader()).map_err(|error| unreadable(error.to_string()))?;
     if !std::path::Path::new(file).is_file() {
         return Err(unreadable("not a regular file".to_owned()));
     }
-    if matches!(coffer_snapshot::check(reader).map_err(|error| unreadable(error.to_string()))?, SnapshotOrigin::OfVault) {
-        return Err(unreadable("the snapshot is of Vault: see docs/tasks/move-in.md".to_owned()));
+    match coffer_snapshot::check(reader).map_err(|error| unreadable(error.to_string()))? {
+        SnapshotOrigin::Ours(summary) => Ok(hex::encode(summary.digest)),
+        SnapshotOrigin::OfVault => Err(unreadable("the snapshot is of Vault: see docs/tasks/move-in.md".to_owned())),
     }
-    Ok(())
+}
+
+/// The error of a command that would continue the restore of another snapshot.
+pub fn other_snapshot(file: &str) -> Failure {
+    Failure::local(format!(
+        "An interrupted command has restored another snapshot than {file}. Complete it with that one, and then use `backup restore`."
+    ))
 }
 
 /// Checks that no listed node responds, except for the `new` ones.

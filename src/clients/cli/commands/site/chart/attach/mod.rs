@@ -18,7 +18,7 @@ use crate::commands::site::REPLICATION_STATUS;
 use crate::commands::site::create::key_folder::{KeyFolder, PASSWORD, share_name};
 use crate::commands::site::create::programs::{Set, parse};
 use crate::commands::site::create::repair::retry;
-use crate::commands::site::create::{DURABILITY, KEYS, defaults};
+use crate::commands::site::create::{DURABILITY, KEYS, check_durability, defaults};
 use crate::commands::site::description::{self, CONFIG};
 use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::Invocation;
@@ -66,13 +66,11 @@ struct Attachment<'a> {
 
 fn run(run: &mut Invocation) -> Outcome {
     run.expect_args(1, usize::MAX)?;
-    if run.text("durability").is_some_and(|level| !["async", "sync"].contains(&level)) {
-        return Err(Failure::local("-durability must be async or sync"));
-    }
     if run.parsed.has("restore") && (run.is("lost") || run.parsed.args.len() > 1) {
         return Err(Failure::local("-restore takes one release, and excludes -lost"));
     }
     let attachments = run.parsed.args.iter().map(|text| Attachment::new(run, text)).collect::<Result<Vec<_>, _>>()?;
+    check_durability(run, !run.parsed.has("restore") && attachments.iter().any(|attachment| attachment.settings.joins))?;
     for attachment in attachments {
         let result =
             attachment.attach().map_err(|failure| failure.with_advice("Correct the cause, and run this command again: it continues."))?;
