@@ -266,6 +266,11 @@ mod tests {
                 |txn, n| txn.put_json(keys::promotion("2"), &PromotionRecord { wal: n.into(), ..PromotionRecord::default() }),
                 || core.pipeline.client_indexes.promotions()[0].wal,
             ),
+            case(
+                "members",
+                |txn, n| txn.put(keys::cluster_identity(), ClusterIdentity { id: "id".to_owned(), name: n.to_string() }.row()),
+                || core.replication().site.directory().unwrap().own_id.clone(),
+            ),
             case("replication settings", |txn, n| txn.put_json(keys::fresh_at(), &n), || core.pipeline.gate.policy().fresh_at),
             // These two end what the others need.
             case(

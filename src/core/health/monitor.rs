@@ -4,12 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coffer_health::Finding;
+use coffer_health::{Finding, Report, Set};
+use coffer_sdk::EngineError;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::HealthReporter;
 use crate::base::NodeState;
+use crate::set::{HealthScope, HealthSource};
 
 const FINDING: &str = "coffer_health_finding";
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
@@ -52,7 +54,7 @@ impl HealthReporter {
     async fn refresh(&self, gauges: &mut FindingGauges) {
         loop {
             tokio::time::sleep(REPORT_INTERVAL).await;
-            match self.report().await {
+            match self.monitored_report().await {
                 Ok(report) => {
                     let role = self.deps.ctx.store.role();
                     let set = role.set().map_or_else(|| report.set.observer.clone(), ToString::to_string);
@@ -65,6 +67,20 @@ impl HealthReporter {
                 }
             }
         }
+    }
+
+    /// Most sites of a large set have only their own findings, which need no other facts than those of the primary.
+    async fn monitored_report(&self) -> Result<Arc<Report>, EngineError> {
+        let replication = &self.deps.replication;
+        if replication.monitors_set()? {
+            return self.report().await;
+        }
+        *self.latest.lock() = None;
+        let observer = self.own_id()?;
+        let (own, primary) = tokio::try_join!(self.sites(HealthScope::Copies), replication.primary_health())?;
+        let mut report = Report::of(Set { observer: observer.clone(), now_ms: self.deps.ctx.now().0, sites: [own, primary].concat() });
+        report.findings.retain(|finding| finding.site.as_ref() == Some(&observer));
+        Ok(Arc::new(report))
     }
 }
 

@@ -15,7 +15,7 @@ use super::filter::Filters;
 use super::gate::{InSyncTracker, SyncGate};
 use super::peers::Peers;
 use super::protocol::{MemberClient, PrimaryContact, Upstream};
-use super::site::LocalSite;
+use super::site::{Directory, LocalSite};
 use crate::access::lease::LeaseManager;
 use crate::base::NodeContext;
 use crate::mounts::MountTable;
@@ -89,6 +89,7 @@ impl ReplicationDeps {
             streams: self.streams[log as usize].clone(),
             dr_streams: self.streams[WalLog::Dr as usize].clone(),
             contact: self.contacts[log as usize].clone(),
+            directory: Directory::cache(&self.context.caches, log),
         });
         let peers = Arc::new(Peers {
             log,

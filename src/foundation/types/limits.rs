@@ -9,6 +9,9 @@ pub const REPORT_BYTES_MAX: usize = BATCH_BYTES_MAX / 8;
 /// Fewest voters of an automatic failover: with fewer, the loss of one leaves no majority.
 pub const FAILOVER_VOTERS_MIN: usize = 3;
 
+/// Most sites that confirm writes and vote, with the primary. Their traffic grows with the square of their number.
+pub const QUORUM_SITES_MAX: usize = 7;
+
 /// Free disk space below which a node refuses writes, in bytes. RocksDB has up to 72 MiB in memory (`storage::rocks::options`), and merges
 /// files.
 pub const DISK_RESERVE_BYTES: u64 = 128 * 1024 * 1024;

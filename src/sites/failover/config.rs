@@ -45,6 +45,9 @@ pub struct GroupConfig {
     /// Stolen members. Their voters are rejected at once, because a thief could lead the group and never commit its own removal.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub stolen: BTreeSet<String>,
+    /// Former voters. They keep running until their removal is committed, which needs a majority of the former membership.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub leaving: BTreeSet<VoterId>,
 }
 
 impl GroupConfig {
@@ -60,6 +63,17 @@ impl GroupConfig {
     /// Reports whether a voter has the certificate with this `fingerprint`.
     pub fn knows_certificate(&self, fingerprint: &str) -> bool {
         self.voters.values().any(|voter| voter.fingerprints.contains(fingerprint))
+    }
+
+    /// Replaces the intended voters. `present` are those of Raft's membership.
+    #[must_use]
+    pub fn with_voters(self, voters: Voters, present: BTreeSet<VoterId>) -> Self {
+        Self { leaving: present.into_iter().filter(|id| !voters.contains_key(id)).collect(), voters, ..self }
+    }
+
+    /// Reports whether the cluster `id` has to run a voter.
+    pub fn needs(&self, id: &str) -> bool {
+        self.voters.contains_key(id) || self.leaving.contains(id)
     }
 
     /// Interval at which voters probe each other.

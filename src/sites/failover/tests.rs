@@ -72,6 +72,7 @@ impl Net {
             timeout: Duration::from_secs(2),
             voters,
             stolen: [].into(),
+            leaving: [].into(),
         };
         configure_witness(Arc::new(Port(self.clone(), "primary")), new_record().server, &config, &tokens[at].id, secret, is_dry_run).await
     }
@@ -247,7 +248,14 @@ async fn a_message_after_a_shutdown_that_abandoned_a_save_gets_an_error() {
     let JoinToken { id, voter, .. } = JoinToken::parse(&record.join_token("a").unwrap()).unwrap();
     let fingerprint = voter.fingerprints.first().unwrap().clone();
     let voters = [(id.clone(), voter)].into();
-    let config = GroupConfig { id: "group".to_owned(), founder: id.clone(), timeout: Duration::from_secs(2), voters, stolen: [].into() };
+    let config = GroupConfig {
+        id: "group".to_owned(),
+        founder: id.clone(),
+        timeout: Duration::from_secs(2),
+        voters,
+        stolen: [].into(),
+        leaving: [].into(),
+    };
     let host = Arc::new(HangingHost::default());
     let client = Arc::new(Port(Arc::default(), "a"));
     let group = Group::start(id.clone(), config, record.server, StoredGroup::default(), host.clone(), client).await.unwrap();

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use crate::Listing;
+
 /// An evicted member still plans its promotion with the longer list. With three members left, its quorum overlaps each of theirs.
 const MEMBERS_MIN: usize = 3;
 
@@ -36,8 +38,8 @@ impl InSyncList {
         Self { joining: &(&announced | streaming) - &members, ..Self::of(own_id, &members) }
     }
 
-    /// Takes the next step in removing a member that is away, so that promotions no longer need it. `confirmed` is the previous list, which
-    /// a secondary has confirmed. Does nothing if too few members would be left.
+    /// Takes the next step in removing a member, so that promotions no longer need it. `confirmed` is the previous list, which a
+    /// secondary has confirmed. Does nothing if too few members would be left.
     ///
     /// The first step makes the member a joining one. Only once that is confirmed is it certain that the member will never be promoted.
     pub fn evict(&mut self, id: &str, confirmed: &Self) {
@@ -49,6 +51,15 @@ impl InSyncList {
             self.joining.insert(id.to_owned());
         } else {
             self.joining.remove(id);
+        }
+    }
+
+    /// Returns the standing of `id`.
+    pub fn listing(&self, id: &str) -> Listing {
+        match (self.members.contains(id), self.joining.contains(id)) {
+            (true, _) => Listing::Member,
+            (false, true) => Listing::Joining,
+            (false, false) => Listing::None,
         }
     }
 

@@ -9,6 +9,7 @@
 //! | May this site do that now? | [`permits()`] |
 //! | Which records may leave the primary? | [`LogState::confirmation`] |
 //! | May a secondary confirm the write that it has forwarded? | [`Delegation`] |
+//! | Which sites of a large set confirm writes and vote? | [`choose_quorum_sites`] |
 //! | Which secondaries confirm writes? | [`InSyncList`] |
 //! | Which site may the failover group elect? | [`GroupState`] |
 //! | Would the set survive the loss of its primary? | [`Outlook::expected_pause`] |
@@ -26,6 +27,7 @@ mod model;
 mod observe;
 mod permits;
 mod promotion;
+mod quorum_sites;
 mod readiness;
 mod role;
 
@@ -40,5 +42,6 @@ pub use permits::{Action, PermitError, SiteConditions, permits};
 pub use promotion::{
     Candidate, Fencing, MAY_LACK_CONFIRMED, Mandate, PromotionError, PromotionPlan, PromotionWarning, Survey, SyncStatus, plan_promotion,
 };
+pub use quorum_sites::{Contender, Listing, choose_quorum_sites};
 pub use readiness::{Delay, Measurements, NotReady, Outlook, Rehearsal, VoterCheck, VoterReport};
 pub use role::{RoleEvent, RoleRejection, transition};

@@ -544,5 +544,6 @@ mod slow {
     #[test]
     fn no_eviction_loses_a_confirmed_write() {
         check(EVICTING);
+        check(with_delegation(EVICTING));
     }
 }

@@ -1,5 +1,9 @@
 //! Upgrades, packages, and the tests with runners of their own: `make test SUITE=release`.
 
+mod alone {
+    mod quorum_sites;
+    mod scale;
+}
 mod debootstrap {
     mod packages;
 }
@@ -14,6 +18,7 @@ mod jepsen;
 mod released {
     mod alone {
         mod jepsen;
+        mod large_set;
         mod mixed;
         mod upgrade;
     }

@@ -21,6 +21,7 @@ pub mod follow;
 pub mod hosts;
 pub mod hsm;
 pub mod jobs;
+pub mod large_set;
 pub mod load;
 pub mod machines;
 pub mod managed_keys;

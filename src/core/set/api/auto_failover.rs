@@ -108,11 +108,12 @@ impl Replication {
                 voters.len().max(1)
             )));
         }
-        let (id, founder) = match settings.group.clone() {
-            Some(group) => (group.id, group.founder),
-            None => (random_uuid(self.ctx.entropy.as_ref()), own_identity(&mut self.site.begin()?)?.cluster_id),
-        };
-        Ok(GroupConfig { id, founder, timeout: settings.timeout, voters, stolen: [].into() })
+        if let Some(config) = settings.group.clone() {
+            let present = config.voters.keys().chain(&config.leaving).cloned().collect();
+            return Ok(config.with_voters(voters, present));
+        }
+        let (id, founder) = (random_uuid(self.ctx.entropy.as_ref()), own_identity(&mut self.site.begin()?)?.cluster_id);
+        Ok(GroupConfig { id, founder, timeout: settings.timeout, voters, stolen: [].into(), leaving: [].into() })
     }
 
     /// Pairs the witness, or closes the group, before `config` is stored. Returns a warning.

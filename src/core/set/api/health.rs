@@ -124,6 +124,19 @@ impl Replication {
         Ok(sites)
     }
 
+    /// Reports whether this cluster monitors all sites. If each site of a large set did, every pair would have a connection.
+    pub(crate) fn monitors_set(&self) -> Result<bool, EngineError> {
+        let directory = self.site.directory()?;
+        Ok(self.site.role().is_primary() || directory.hubs.contains(&directory.own_id))
+    }
+
+    /// Of a secondary: queries only its primary.
+    pub(crate) async fn primary_health(&self) -> Result<Vec<Site>, EngineError> {
+        let directory = self.site.directory()?;
+        let Some(id) = &directory.primary else { return Ok(Vec::new()) };
+        Ok(self.query_health(id, &directory.members[id], HealthScope::Site).await)
+    }
+
     async fn query_health(&self, id: &str, member: &Member, scope: HealthScope) -> Vec<Site> {
         let request = self.peers.send(&member.site, GetHealth(scope));
         let health = async { reply_in::<GetHealth>(self.peers.within(&member.site, scope.response_time(), request).await?) };

@@ -43,6 +43,7 @@ impl Replication {
 
         let reached = || statuses.iter().filter_map(|(id, status)| Some((*id, status.as_ref().ok()?)));
         let primary = reached().filter(|(_, status)| status.state == MemberState::Active).max_by_key(|(_, status)| status.generation);
+        let directory = self.site.directory()?;
         let describe = |(id, status): (&&str, &Result<MemberStatus, String>)| match status {
             Ok(status) => json!({
                 "id": id,
@@ -73,7 +74,7 @@ impl Replication {
             "portable": self.gate.policy().config.portable.is_in_use(),
             "auto_failover": self.supervisor.failover_status(),
             "auto_failover_enabled": self.gate.has_auto_failover(),
-            "best_candidate": best_candidate(reached()),
+            "best_candidate": best_candidate(reached().filter(|(id, _)| !directory.is_outside_quorum(id))),
             "members": statuses.iter().map(describe).collect::<Value>(),
         }))
     }

@@ -11,7 +11,6 @@ use tokio::time::{Instant, sleep};
 use super::Supervisor;
 use super::tracker::confirming_secondaries;
 use crate::set::protocol::{CallError, SendFullPacket};
-use crate::set::record::members;
 use coffer_rules::{Candidates, CatchUpMeter, LogSample, Outlook, VoterCheck, VoterId};
 use coffer_sdk::EngineError;
 use coffer_types::WalIndex;
@@ -115,7 +114,7 @@ impl Supervisor {
     async fn send_full_packets(&self, candidates: &Candidates) -> Vec<(VoterId, bool)> {
         let mut calls = Vec::new();
         for controller in self.controllers().into_iter().filter(|_| !candidates.is_empty()) {
-            let members = controller.site.begin().and_then(|mut txn| members(&mut txn, controller.log)).unwrap_or_default();
+            let members = controller.site.directory().map(|directory| directory.members.clone()).unwrap_or_default();
             let sites = members.into_values().map(|member| member.site);
             for site in sites.filter(|site| candidates.get(&site.cluster_id) == Some(&controller.site.kind())) {
                 calls.push(async move {

@@ -10,6 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use super::Supervisor;
 use super::tracker::CandidateTracker;
+use crate::base::cluster_identity::ClusterIdentity;
 use crate::base::{ActiveNodeService, BackgroundTask, StartError};
 use crate::set::record::{own_identity, read_voter, write_voter};
 use coffer_failover::{Envelope, Group, GroupConfig, Host, Response, SiteReport, StoredGroup, VoterService};
@@ -139,7 +140,7 @@ impl Supervisor {
             self.gate.supervision.stop().await;
             return Ok(());
         };
-        if self.gate.withdrawal().is_some() {
+        if self.gate.withdrawal().is_some() || !self.is_needed_in(config)? {
             self.gate.supervision.stop().await;
             return Ok(());
         }
@@ -152,6 +153,12 @@ impl Supervisor {
             self.recover_handoff(&group).await?;
             Box::pin(self.run_for_election(&group, policy.config.failover.cooldown)).await
         }
+    }
+
+    /// Reports whether this cluster has to run a voter. During an upgrade, the primary may not name the voters that are leaving.
+    fn is_needed_in(&self, config: &GroupConfig) -> Result<bool, EngineError> {
+        let is_listed = ClusterIdentity::of(&self.ctx).is_none_or(|identity| config.needs(&identity.id));
+        Ok(is_listed || self.is_primary() || !self.ctx.is_upgraded()?)
     }
 
     async fn run_voter(self: &Arc<Self>, config: &GroupConfig) -> Result<Arc<Group>, EngineError> {

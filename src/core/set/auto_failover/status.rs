@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::Supervisor;
 use crate::set::controller::Controller;
 use crate::set::peers::Peers;
-use crate::set::record::{Member, members};
+use crate::set::record::Member;
 use coffer_failover::Group;
 use coffer_rules::{Mandate, NotReady, Rehearsal, Survey, VoterCheck, plan_promotion};
 use coffer_sdk::EngineError;
@@ -79,7 +79,7 @@ impl Supervisor {
         let controller = self.follower();
         let site = &controller.site;
         let state = group.state();
-        let mut survivors = members(&mut site.begin()?, site.log)?;
+        let mut survivors = site.directory()?.members.clone();
         survivors.retain(|_, member| member.site.cluster_id != state.primary && !group.misses(&member.site.cluster_id));
         let unreachable = if site.role().is_secondary() { connect(&controller.peers, group, &survivors).await } else { BTreeMap::new() };
         survivors.retain(|id, _| !unreachable.contains_key(id));

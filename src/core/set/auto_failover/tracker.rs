@@ -8,7 +8,6 @@ use tokio::time::Instant;
 use crate::base::LogMark;
 use crate::set::controller::Controller;
 use crate::set::gate::SyncPolicy;
-use crate::set::record::members;
 use crate::set::site::LocalSite;
 use coffer_rules::{Candidates, Durability, GroupState, VoterId};
 use coffer_sdk::EngineError;
@@ -83,7 +82,7 @@ impl CandidateTracker {
 
 /// The secondaries that confirm writes.
 pub(super) fn confirming_secondaries(site: &LocalSite, policy: &SyncPolicy) -> Result<Secondaries, EngineError> {
-    let mut members = members(&mut site.begin()?, site.log)?;
-    members.retain(|id, _| policy.log(site.log).in_sync_members.contains(id));
-    Ok(members.into_iter().map(|(id, member)| (member.site.cluster_id, id)).collect())
+    let directory = site.directory()?;
+    let confirming = directory.members.iter().filter(|(id, _)| policy.log(site.log).in_sync_members.contains(*id));
+    Ok(confirming.map(|(id, member)| (member.site.cluster_id.clone(), id.clone())).collect())
 }

@@ -1,4 +1,4 @@
-//! The voters of the failover group: all clusters of both types of replication, and the witness. The primary collects and publishes them.
+//! The voters of the failover group: the quorum sites, their DR secondaries, and the witness. The primary collects and publishes them.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use futures::future::join_all;
 
 use super::Supervisor;
 use crate::set::protocol::GetClusters;
-use crate::set::record::{Exposure, FailoverSettings, Member, MemberCredentials, ReplicationConfig, complete_members, members};
+use crate::set::record::{Exposure, FailoverSettings, Member, MemberCredentials, ReplicationConfig, members};
 use coffer_crypto::cert::PeerCredentials;
 use coffer_failover::{GroupConfig, Voter, Voters, configure_witness};
 use coffer_sdk::EngineError;
@@ -37,16 +37,16 @@ impl Supervisor {
         Ok(clusters)
     }
 
-    /// Queries all members. One that doesn't respond keeps its voters. Filtered sites are often small, so they vote only if they are needed.
+    /// Queries the quorum sites. One that doesn't respond keeps its voters. Filtered sites are often small, so they vote only if needed.
     pub async fn collect_voters(&self, settings: &FailoverSettings) -> Result<Voters, EngineError> {
         let mut txn = self.performance.site.begin()?;
         let own_id = self.performance.site.own_id(&mut txn)?;
-        let complete = complete_members(&mut txn, self.performance.log)?;
+        let chosen = self.performance.in_sync.choose_quorum_sites(&mut txn, settings)?;
         let mut voters = Voters::from_iter(settings.witness.clone());
         self.own_clusters()?.into_iter().for_each(|cluster| add_voter(&mut voters, &own_id, cluster));
         let mut members = Vec::from_iter(members(&mut txn, self.performance.log)?);
-        members.sort_by_key(|(id, _)| !complete.contains(id));
-        members.truncate(complete.len().max(FAILOVER_VOTERS_MIN.saturating_sub(voters.len())));
+        members.sort_by_key(|(id, _)| !chosen.contains(id));
+        members.truncate(chosen.len().max(FAILOVER_VOTERS_MIN.saturating_sub(voters.len())));
         let responses = join_all(members.iter().map(|(_, member)| self.performance.peers.call(&member.site, GetClusters))).await;
         for ((id, _), response) in members.iter().zip(responses) {
             let mut theirs = Voters::new();
@@ -103,8 +103,8 @@ impl Supervisor {
         let voters = self.collect_voters(&before).await?;
         let stolen = Exposure::read(&mut self.performance.site.begin()?)?.unwrap_or_default().sites;
         // A closed group is left by a call that turned automatic failover off, and was interrupted.
-        let config =
-            if group.state().is_closed { None } else { before.group.clone().map(|config| GroupConfig { voters, stolen, ..config }) };
+        let config = before.group.clone().filter(|_| !group.state().is_closed);
+        let config = config.map(|config| GroupConfig { stolen, ..config }.with_voters(voters, group.needed_voters()));
         let next = FailoverSettings { group: config, set: self.widest_set(), ..before.clone() };
         let stored = self.ctx.write(|txn| match ReplicationConfig::read(txn)?.filter(|stored| stored.failover == before) {
             Some(stored) => Ok(ReplicationConfig::store(txn, Some(&ReplicationConfig { failover: next.clone(), ..stored }))?),

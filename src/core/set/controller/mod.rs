@@ -23,6 +23,7 @@ mod promotion;
 mod promotion_log;
 mod refusals;
 mod role_change;
+mod search;
 mod switchover;
 #[cfg(test)]
 pub mod tests;
@@ -74,6 +75,8 @@ prove_sync!(Controller: log, ctx, streams, site, peers, gate, in_sync, reconcile
 pub struct PeerResponses {
     /// Ids of the members that have reported their state.
     members: Mutex<BTreeSet<String>>,
+    /// The id of the primary that a member has named last.
+    reported_primary: Mutex<Option<String>>,
     replaced_primaries: NotifiedPrimaries,
     /// The clusters whose response is missing after an outage.
     pending: Mutex<Option<PendingClusters>>,

@@ -139,7 +139,7 @@ impl Controller {
     }
 
     /// Secondaries that have a stream and follow this primary.
-    fn linked(&self) -> BTreeSet<String> {
+    pub(super) fn linked(&self) -> BTreeSet<String> {
         self.streams.secondaries().into_iter().filter(|secondary| secondary.is_following).map(|secondary| secondary.id).collect()
     }
 

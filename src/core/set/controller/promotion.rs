@@ -131,7 +131,8 @@ impl Controller {
                 return Ok(SurveyResult { backlogs: vec![Backlog::Stream(WalIndex(handoff.wal))], ..SurveyResult::default() });
             }
             Cause::Election { group, .. } => members.retain(|_, member| !group.misses(&member.site.cluster_id)),
-            Cause::Operator { .. } => {}
+            Cause::Operator { force: false } => self.check_quorum_site()?,
+            Cause::Operator { force: true } => {}
         }
         if mandate.fencing() == Fencing::InSyncMembers {
             members.retain(|id, _| in_sync.contains(id));
@@ -140,6 +141,11 @@ impl Controller {
         // The primary is probably lost, so the survey doesn't wait for it.
         if let Some(primary) = RoleRecord::read(&mut txn, self.log)?.primary {
             members.retain(|_, member| !primary.is_at(self.log, &member.site));
+        }
+        if matches!(cause, Cause::Election { .. }) {
+            // The group doesn't know which of the other sites are lost, and the survey would wait for them.
+            let directory = self.site.directory()?;
+            members.retain(|id, _| !directory.is_outside_quorum(id));
         }
         let surveyed = self.peers.send_candidacy(members).await?;
         // Catching up may change this cluster's primary, which a refused promotion must not do.

@@ -12,6 +12,16 @@ const CUT_OFF: &str = "The primary is running: another member reaches it, but th
 pub const INTERRUPTED_REPAIR: &str = "A comparison with the primary was interrupted. The data of this cluster is from two points in time.";
 
 impl Controller {
+    /// Any other site would lack confirmed writes, or the failover group would replace it.
+    pub(super) fn check_quorum_site(&self) -> Result<(), EngineError> {
+        let directory = self.site.directory()?;
+        let Some(ids) = directory.quorum_sites.as_ref().filter(|ids| !ids.contains(&directory.own_id)) else { return Ok(()) };
+        Err(cannot(&format!(
+            "This cluster is no quorum site. Promote one of these: {}. If all are lost, provide the \"force\" argument.",
+            Vec::from_iter(ids.iter().cloned()).join(", ")
+        )))
+    }
+
     /// `effect` describes what the attempt has changed at other sites.
     pub(super) fn explain_refusal(&self, error: &PromotionError, effect: &str) -> EngineError {
         let event = RoleEvent::BeginGeneration(self.site.role().generation());

@@ -28,6 +28,8 @@ use coffer_types::Generation;
 
 /// Time limit for the target to acknowledge the primary's last record: once before writes are held, and once while they are.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time limit for a target that has just become a quorum site. The voters change in two rounds of three seconds.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long the call waits for the outcome. The switchover continues without it.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(8);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -82,11 +84,30 @@ impl Controller {
         if let Some(obstacle) = status.switchover_obstacle(self.site.role().generation()) {
             return Err(unavailable(obstacle));
         }
+        self.await_quorum_site(txn, to, &member.site).await?;
         self.check_holder_of_name(&member, &status).await.map_err(|reason| unavailable(&reason))?;
         if !self.wait_until_acknowledged(to).await {
             return Err(unavailable(&format!("it lags by more than {} seconds", CATCH_UP_TIMEOUT.as_secs())));
         }
         Ok(member.site)
+    }
+
+    /// In a set with more sites than its quorum has, waits until the member `id` confirms writes and votes.
+    async fn await_quorum_site(&self, txn: &mut Txn, id: &str, site: &Site) -> Result<(), EngineError> {
+        if self.site.directory()?.quorum_sites.is_none() {
+            return Ok(());
+        }
+        if !self.in_sync.choose_quorum_sites(txn, &self.gate.policy().config.failover)?.contains(id) {
+            return Err(cannot(&format!(
+                "{id:?} cannot take over: it is no quorum site. Name it first in failover_priority at sys/replication/config."
+            )));
+        }
+        let has_joined = || {
+            let votes = self.gate.group().is_none_or(|group| group.voters().contains_key(&site.cluster_id));
+            (votes && self.gate.policy().log(self.log).in_sync_members.contains(id)).then_some(())
+        };
+        let pending = |_| EngineError::Unavailable(format!("{id:?} cannot take over: it has not joined the quorum sites yet."));
+        timeout(JOIN_TIMEOUT, self.gate.until(self.log, has_joined)).await.map_err(pending)
     }
 
     /// A promoted DR secondary inherits the name of a member, which may not know that yet.

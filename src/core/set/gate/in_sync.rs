@@ -8,13 +8,16 @@ use serde_json::{Map, Value, json};
 
 use super::SyncGate;
 use crate::base::{LogMark, NodeContext, keys};
-use crate::set::record::{HighWatermark, ReplicationConfig, RoleRecord, SecondaryRecord, complete_members, is_replicated, members};
+use crate::set::record::{
+    FailoverSettings, HighWatermark, ReplicationConfig, RoleRecord, SecondaryRecord, complete_members, is_replicated, read_all,
+};
 use crate::set::site::LocalSite;
 use coffer_barrier::Txn;
-use coffer_rules::{Action, Durability, InSyncList};
+use coffer_rules::{Action, Contender, Durability, InSyncList, Listing, choose_quorum_sites};
 use coffer_sdk::EngineError;
 use coffer_shipping::ReplicationHandle;
 use coffer_state_machine::WalLog;
+use coffer_types::limits::QUORUM_SITES_MAX;
 use coffer_types::{Scope, object};
 
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -139,19 +142,43 @@ impl InSyncTracker {
         let own_id = self.site.own_id(txn)?;
         let complete = complete_members(txn, self.log)?;
         let Some(stored) = stored else { return Ok(InSyncList::of(&own_id, &complete)) };
-        let streaming = self.streaming(&complete);
+        let chosen = self.choose_quorum_sites(txn, &self.gate.policy().config.failover)?;
+        let streaming = self.streaming(&chosen);
         let mut next = stored.next(&own_id, &complete, &streaming, is_confirmed);
-        if let Some(group) = self.gate.group().filter(|group| group.has_quorum())
-            && is_confirmed
-        {
-            for (id, member) in members(txn, self.log)? {
-                if !streaming.contains(&id) && group.misses(&member.site.cluster_id) {
-                    next.evict(&id, stored);
+        if is_confirmed {
+            let group = self.gate.group().filter(|group| group.has_quorum());
+            for (id, member) in &self.site.directory()?.members {
+                let is_away = !streaming.contains(id) && group.as_ref().is_some_and(|group| group.misses(&member.site.cluster_id));
+                if is_away || (!chosen.contains(id) && stored.contains(id)) {
+                    next.evict(id, stored);
                 }
             }
         }
         debug_assert!(next.members.contains(&own_id), "the primary is in its list");
         Ok(next)
+    }
+
+    /// Of a primary: the secondaries that should confirm writes and vote. All DR secondaries do.
+    pub fn choose_quorum_sites(&self, txn: &mut Txn, settings: &FailoverSettings) -> Result<BTreeSet<String>, EngineError> {
+        let complete = complete_members(txn, self.log)?;
+        if self.site.is_dr() || complete.len() < QUORUM_SITES_MAX {
+            return Ok(complete);
+        }
+        let (list, streaming) = (self.site.in_sync_list(txn)?, self.streaming(&complete));
+        let mut records = read_all::<SecondaryRecord>(txn, &keys::secondaries(self.log))?;
+        records.retain(|id, _| complete.contains(id));
+        let has_list = self.gate.policy().config.has_in_sync_list();
+        let describe = |(id, record): (String, SecondaryRecord)| {
+            let contender = Contender {
+                priority: settings.priority_of(&id),
+                is_voter: settings.group.iter().flat_map(|group| group.voters.values()).any(|voter| voter.member == id),
+                listing: if has_list { list.listing(&id) } else { Listing::None },
+                is_streaming: streaming.contains(&id),
+                activated_ms: record.created_ms,
+            };
+            (id, contender)
+        };
+        Ok(choose_quorum_sites(records.into_iter().map(describe).collect()))
     }
 
     fn streaming(&self, ids: &BTreeSet<String>) -> BTreeSet<String> {

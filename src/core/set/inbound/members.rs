@@ -30,7 +30,8 @@ impl Replication {
             _ => None,
         };
         let ours = self.site.site_state().map_err(|error| CallError::Unknown(error.to_string()))?;
-        Ok(SiteState { candidacy_response, response, ..ours })
+        let follows = self.site.directory().ok().filter(|_| self.site.has_active_primary()).and_then(|directory| directory.primary.clone());
+        Ok(SiteState { follows, candidacy_response, response, ..ours })
     }
 
     async fn handle_request(&self, sender: &str, request: MemberRequest) -> MemberResponse {

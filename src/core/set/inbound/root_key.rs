@@ -8,6 +8,7 @@ use crate::set::protocol::GetRootKey;
 use crate::set::record::{Site, members};
 use coffer_sdk::EngineError;
 use coffer_state_machine::SyncState;
+use coffer_types::limits::QUORUM_SITES_MAX;
 
 impl Replication {
     /// Returns the root key for a member.
@@ -32,26 +33,30 @@ impl Replication {
         self.activation.seal.prepare_root_key(&root).await.map_err(|error| error.to_string())
     }
 
-    /// Queries all members, because the records may come from a secondary that has outlived the primary.
+    /// Queries other members too, because the records may come from a secondary that has outlived the primary. All sites need the key at
+    /// the same time, so each queries only a few at once.
     async fn fetch_root_key(&self, own: &RootKey, keyring: &[u8]) -> Result<RootKey, String> {
         let sites = self.root_key_sources().map_err(|error| error.to_string())?;
-        if sites.is_empty() {
-            return Err("this cluster knows no other member".to_owned());
-        }
         let fetch = async |site: &Site| {
             let encoded = self.peers.call(site, GetRootKey).await.map_err(|error| error.to_string())?;
             let opened = own.decode_transfer(&encoded).and_then(|theirs| theirs.open_keyring(keyring).ok());
             opened.map(|(root, _)| root).ok_or_else(|| "no member that responds has it".to_owned())
         };
-        let fetches = Vec::from_iter(sites.iter().map(|site| Box::pin(fetch(site))));
-        select_ok(fetches).await.map(|(root, _)| root)
+        let mut error = "this cluster knows no other member".to_owned();
+        for sites in sites.chunks(QUORUM_SITES_MAX) {
+            match select_ok(Vec::from_iter(sites.iter().map(|site| Box::pin(fetch(site))))).await {
+                Ok((root, _)) => return Ok(root),
+                Err(last) => error = last,
+            }
+        }
+        Err(error)
     }
 
-    /// The directory of a secondary that was away may lack its primary.
+    /// The primary is first. The directory of a secondary that was away may lack it.
     fn root_key_sources(&self) -> Result<Vec<Site>, EngineError> {
         let mut sites = Vec::from_iter(members(&mut self.site.begin()?, self.log)?.into_values().map(|member| member.site));
         if let Some(primary) = self.site.role_record()?.primary {
-            sites.push(Site { cluster_addrs: primary.cluster_addrs, ca_pem: primary.identity.ca_pem, ..Site::default() });
+            sites.insert(0, Site { cluster_addrs: primary.cluster_addrs, ca_pem: primary.identity.ca_pem, ..Site::default() });
         }
         Ok(sites)
     }

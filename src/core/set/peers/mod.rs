@@ -19,7 +19,7 @@ pub use survey::{Backlog, SurveyResult};
 
 use crate::base::{NodeContext, keys};
 use crate::set::protocol::MemberClient;
-use crate::set::record::{SecondaryRecord, members};
+use crate::set::record::SecondaryRecord;
 use crate::set::site::LocalSite;
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
@@ -50,6 +50,6 @@ impl Peers {
 
     pub fn is_member(&self, txn: &mut Txn, id: &str, fingerprint: &str) -> Result<bool, EngineError> {
         let is_admitted = SecondaryRecord::read(txn, self.log, id)?.is_some_and(|record| record.admits(fingerprint, self.ctx.now()));
-        Ok(is_admitted || members(txn, self.log)?.get(id).is_some_and(|member| member.fingerprint == fingerprint))
+        Ok(is_admitted || self.site.directory()?.members.get(id).is_some_and(|member| member.fingerprint == fingerprint))
     }
 }

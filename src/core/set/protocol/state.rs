@@ -17,6 +17,9 @@ pub struct SiteState {
     pub generation: u64,
     /// Present if the member itself is the primary of that generation, and accepts shared writes.
     pub claim: Option<PrimaryClaim>,
+    /// In the response of a secondary that streams: the id of its primary. It is no evidence, and only names the member to query.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub follows: Option<String>,
     /// Present in the request of a secondary that is about to be promoted.
     pub candidacy: Option<Candidacy>,
     /// Present in the response to such a request.

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod copied;
+mod directory;
 mod errors;
 mod identity;
 mod secondaries;
@@ -11,6 +12,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 pub use addresses::{cluster_addr, configured_addrs, merge_addrs, parse_addrs};
+pub use directory::Directory;
 pub use errors::cannot;
 pub(crate) use secondaries::is_revocation;
 
@@ -36,6 +38,7 @@ pub struct LocalSite {
     pub own_cluster_addr: String,
     /// URL of a load balancer before the cluster ports of all nodes.
     pub site_addr: Option<String>,
+    pub directory: directory::DirectoryCache,
 }
 
 impl LocalSite {

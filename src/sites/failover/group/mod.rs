@@ -125,6 +125,13 @@ impl Group {
         self.network.directory.lock().members.clone()
     }
 
+    /// The voters that the group may still need: those of the last committed membership, and of a later one.
+    pub fn needed_voters(&self) -> BTreeSet<VoterId> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.committed_membership_config.voter_ids().chain(metrics.membership_config.voter_ids()).collect()
+    }
+
     /// Reports whether the voter `id` has responded recently.
     pub fn reaches(&self, id: &str) -> bool {
         self.detector.lock().response_of(id).is_some()

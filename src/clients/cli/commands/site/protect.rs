@@ -16,6 +16,7 @@ use crate::invocation::Invocation;
 use crate::output::{table, value::go_text};
 use crate::set_folder::SetFolder;
 use coffer_types::Ttl;
+use coffer_types::limits::QUORUM_SITES_MAX;
 
 const FAILED: &str = "Error protecting the set";
 const HISTORY: &str = "sys/config/history";
@@ -38,10 +39,7 @@ pub(super) fn run(run: &mut Invocation) -> Outcome {
     let has_witness =
         witness.is_some() || primary.call(FAILED, ApiCall::get(CONFIG))?["witness"].as_str().is_some_and(|addr| !addr.is_empty());
 
-    let is_catching_up = |member: &Value| member["state"] == "syncing" || (member["state"] == "streaming" && member["in_sync"] == false);
-    let topology = await_topology(primary, |topology| {
-        !items(&topology["members"]).iter().any(|member| is_catching_up(member) && member["filtered"] != true)
-    })?;
+    let topology = await_topology(primary, |topology| have_caught_up(items(&topology["members"])))?;
     let durability = durability_for(items(&topology["members"]), has_witness)
         .map_err(|reason| Failure::remote(format!("{reason}\nNothing was changed.")))?;
     let mut request = json!({ "durability": durability, "auto_failover": true, "portable": true, "intended": true, "dry_run": true });
@@ -109,6 +107,13 @@ fn await_topology(primary: &LiveSite, is_settled: impl Fn(&Value) -> bool) -> Re
         }
         std::thread::sleep(POLL_INTERVAL);
     }
+}
+
+/// Reports whether the unfiltered sites have their data, and are in sync as far as the quorum has places for them.
+fn have_caught_up(members: &[Value]) -> bool {
+    let is_quorum_full = members.iter().filter(|member| member["in_sync"] == true).count() + 1 >= QUORUM_SITES_MAX;
+    let is_joining = |member: &Value| member["state"] == "streaming" && member["in_sync"] == false && !is_quorum_full;
+    !members.iter().any(|member| member["filtered"] != true && (member["state"] == "syncing" || is_joining(member)))
 }
 
 /// Returns the strongest durability at which writes resume after the loss of any site, or else what the layout lacks.
@@ -192,6 +197,12 @@ mod tests {
         assert!(check(&[&primary, &complete], false).unwrap_err().contains("-witness"));
         assert!(check(&[&primary, &filtered, &filtered], true).unwrap_err().contains("Only one site"));
         assert!(check(&[&primary, &complete, &complete, &away], false).unwrap_err().contains("not streaming"));
+    }
+
+    #[test]
+    fn a_site_outside_of_a_full_quorum_has_caught_up() {
+        let members = |in_sync| Vec::from_iter((0..9).map(|n| json!({ "state": "streaming", "in_sync": n < in_sync })));
+        assert_eq!((have_caught_up(&members(5)), have_caught_up(&members(6))), (false, true));
     }
 
     #[test]
