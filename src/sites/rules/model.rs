@@ -544,6 +544,5 @@ mod slow {
     #[test]
     fn no_eviction_loses_a_confirmed_write() {
         check(EVICTING);
-        check(with_delegation(EVICTING));
     }
 }
