@@ -1,4 +1,4 @@
-//! Measures a set of real sites on a network with delay, loss and limited rates: failovers, transfers, and idle traffic.
+//! Measures a set of real sites on a network with delay, loss and limited rates: failovers, transfers, lag, and idle traffic.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,6 +18,9 @@ use crate::world::{Options, World};
 
 const SECRET_BYTES: usize = 10_000;
 const TAKEOVER_LIMIT: Duration = Duration::from_secs(40);
+/// Together 2.5 MB/s, like 2,500 small secrets.
+const WRITE_INTERVAL: Duration = Duration::from_millis(4);
+const READ_INTERVAL: Duration = Duration::from_millis(2);
 const IDLE_TIME: Duration = Duration::from_secs(30);
 
 /// A primary with its secondaries, each on a line with the same rule.
@@ -149,6 +152,46 @@ impl DistantSet {
         let payload_bytes = self.write_secrets(secrets)?;
         secondary.heal(LONG)?;
         self.measure_transfer(payload_bytes)
+    }
+
+    /// Overwrites one secret `writes` times at a fixed rate. Returns the times from each response until the secondary shows that write or a
+    /// later one, sorted.
+    ///
+    /// # Errors
+    /// If a write fails, or the secondary does not catch up.
+    pub fn lag(&self, writes: usize) -> Result<Vec<Duration>, String> {
+        self.world.bring_up()?;
+        protection::mount(&self.world)?;
+        let (path, value) = (format!("{MOUNT}/lag"), "x".repeat(SECRET_BYTES));
+        let (primary, secondary) = (self.primary().await_active()?, self.secondaries()[0].await_active()?);
+        let write_all = || -> Result<Vec<Instant>, String> {
+            let mut due = Instant::now();
+            let write = |number| {
+                due += WRITE_INTERVAL;
+                sleep(due.saturating_duration_since(Instant::now()));
+                primary.must(&path, &self.primary().token(), json!({ "number": number, "value": value })).map(|_| Instant::now())
+            };
+            (1..=writes).map(write).collect()
+        };
+        let (mut shown, mut progress) = (Vec::new(), Instant::now());
+        let written = std::thread::scope(|scope| {
+            let writer = scope.spawn(write_all);
+            while shown.len() < writes && progress.elapsed() < LONG {
+                let number = secondary.get(&path, &self.secondaries()[0].token()).and_then(|reply| reply.body["data"]["number"].as_u64());
+                if let Some(number) = number.and_then(|number| usize::try_from(number).ok()).filter(|number| *number > shown.len()) {
+                    progress = Instant::now();
+                    shown.resize(number, progress);
+                }
+                sleep(READ_INTERVAL);
+            }
+            writer.join().map_err(|_| "the writer has panicked")?
+        })?;
+        if shown.len() < writes {
+            return Err(format!("the secondary shows only {} of {writes} writes", shown.len()));
+        }
+        let mut lags = Vec::from_iter(written.iter().zip(shown).map(|(written, shown)| shown.saturating_duration_since(*written)));
+        lags.sort_unstable();
+        Ok(lags)
     }
 
     fn measure_transfer(&self, payload_bytes: u64) -> Result<Transfer, String> {

@@ -181,6 +181,7 @@ impl Node {
                     .zip(&tls)
                     .any(|(bound, tls)| tls.is_none() && bound.address().is_some_and(|address| !address.ip().is_loopback())),
                 can_swap: super::hardening::can_swap(),
+                lacks_bbr: cluster::lacks_bbr(),
                 unknown_keys: config.warnings.unknown_keys().iter().map(ToString::to_string).collect(),
                 ..Default::default()
             },

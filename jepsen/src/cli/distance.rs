@@ -24,6 +24,8 @@ enum Scenario {
     Copy,
     /// A secondary that returns.
     CatchUp,
+    /// The lag of a secondary at 250 secrets per second.
+    Lag,
     /// More writes than the lines carry. No site may take over.
     Saturate,
 }
@@ -45,8 +47,8 @@ pub struct Distance {
     /// Puts HAProxy before each site, and closes the cluster ports of its nodes to other sites.
     #[arg(long)]
     balancers: bool,
-    /// Number of secrets of 10 kB that copy, catch-up and saturate transfer. Default: 150.
-    #[arg(long)]
+    /// Number of secrets of 10 kB that copy, catch-up, lag and saturate transfer. Default: 150.
+    #[arg(long, value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..))]
     secrets: Option<usize>,
     /// Folder for the logs and data of the nodes.
     #[arg(long, default_value = "jepsen-runs/distance")]
@@ -84,16 +86,16 @@ impl Distance {
     }
 
     fn create(&self) -> Result<DistantSet, String> {
-        let transfers_secrets = matches!(self.scenario, Scenario::Copy | Scenario::CatchUp | Scenario::Saturate);
+        let transfers_secrets = matches!(self.scenario, Scenario::Copy | Scenario::CatchUp | Scenario::Lag | Scenario::Saturate);
         if self.secrets.is_some() && !transfers_secrets {
-            return Err("--secrets applies only to copy, catch-up and saturate".to_owned());
+            return Err("--secrets applies only to copy, catch-up, lag and saturate".to_owned());
         }
         let program = self.program.find()?;
         let folder = super::enter_folder(&self.out)?;
         let topology = match self.scenario {
             Scenario::Failover | Scenario::SilentFailover | Scenario::Idle => "P3+S3+S3",
             Scenario::Saturate => "P1+S1+S1",
-            Scenario::Copy | Scenario::CatchUp => "P1+S1",
+            Scenario::Copy | Scenario::CatchUp | Scenario::Lag => "P1+S1",
         };
         let line =
             Rule { delay_us: self.round_trip * 500, loss: self.loss * (CERTAIN / 1000), rate: self.bytes_per_second(), ..Rule::default() };
@@ -108,6 +110,11 @@ impl Distance {
             Scenario::Idle => format!("{} bytes per second between the sites", set.idle_traffic()?),
             Scenario::Copy => self.describe(set.copy(secrets)?),
             Scenario::CatchUp => self.describe(set.catch_up(secrets)?),
+            Scenario::Lag => {
+                let lags = set.lag(secrets)?;
+                let [p50, p99, max] = [50, 99, 100].map(|percent| lags[(lags.len() - 1) * percent / 100]);
+                format!("lag: p50 {p50:.0?}, p99 {p99:.0?}, at most {max:.0?}")
+            }
             Scenario::Saturate => format!("no failover in {:.1?}", set.saturate(secrets)?),
         })
     }

@@ -32,6 +32,9 @@ impl Link {
             let device = DeviceBuilder::new().name("test0").build_sync().map_err(|error| format!("make a TUN device: {error}"))?;
             command("ip", &["addr", "add", &format!("{address}/{PREFIX_LENGTH}"), "dev", "test0"])?;
             command("ip", &["link", "set", "test0", "mtu", &MTU.to_string(), "txqueuelen", "2000", "up"])?;
+            // The default of Linux, whatever that of this machine is: BBR would hide the cost of lost packets.
+            let network = Ipv4Addr::from_bits(address.to_bits() & (u32::MAX << (32 - PREFIX_LENGTH)));
+            command("ip", &["route", "change", &format!("{network}/{PREFIX_LENGTH}"), "dev", "test0", "congctl", "cubic"])?;
             Ok::<_, String>(device)
         })?;
         device.set_nonblocking(true).map_err(|error| format!("set up a TUN device: {error}"))?;

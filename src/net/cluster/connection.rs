@@ -80,7 +80,8 @@ impl Connection {
     pub async fn dial(addr: &str, identity: &PeerCredentials, expected: Option<&str>, keep_alive: KeepAlive) -> Result<Self, DialError> {
         // A drill doesn't separate the nodes of one cluster.
         let never = Silence::default();
-        let dialled = tokio::time::timeout(CONNECT_TIMEOUT, Self::open(addr, identity, keep_alive, FRAME_BYTES, &never)).await;
+        let open = async { Self::open(connect(addr).await?, identity, keep_alive, FRAME_BYTES, &never).await };
+        let dialled = tokio::time::timeout(CONNECT_TIMEOUT, open).await;
         let result = match dialled {
             Ok(Ok((connection, name))) if expected.is_none_or(|expected| name == expected) => return Ok(connection),
             Ok(Ok(_)) => DialError::Failed { addr: addr.to_owned(), why: "another node responds at this address".to_owned() },
@@ -91,16 +92,14 @@ impl Connection {
         Err(result)
     }
 
-    /// Connects without a time limit, and returns the name of the node.
+    /// Runs the handshakes without a time limit, and returns the name of the node.
     pub(super) async fn open(
-        addr: &str,
+        tcp: TcpStream,
         identity: &PeerCredentials,
         keep_alive: KeepAlive,
         frame_bytes: u32,
         silence: &Silence,
     ) -> Result<(Self, String), String> {
-        // Connect before reading the certificates: a stopped node is dialled again and again.
-        let tcp = TcpStream::connect(addr).await.map_err(|error| error.to_string())?;
         let config = tls::client_config(identity).map_err(|error| error.to_string())?;
         tcp.set_nodelay(true).map_err(|error| error.to_string())?;
         let stream =
@@ -127,6 +126,10 @@ impl Connection {
     pub fn is_closed(&self) -> bool {
         self.0.is_closed()
     }
+}
+
+pub(super) async fn connect(addr: &str) -> Result<TcpStream, String> {
+    TcpStream::connect(addr).await.map_err(|error| error.to_string())
 }
 
 fn handshake_error(error: &std::io::Error) -> String {

@@ -24,6 +24,7 @@
 pub mod tls;
 
 mod call_stream;
+mod congestion;
 mod connection;
 mod dialer;
 mod forward;
@@ -63,6 +64,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 
+pub use congestion::lacks_bbr;
 pub use dialer::Dialer;
 pub use forward::Forwarder;
 pub use raft_transport::RaftTransport;

@@ -25,6 +25,7 @@ use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 use tower::ServiceExt;
 
+use super::congestion::prefer_bbr;
 use super::connection::{CONNECTION_WINDOW_BYTES, FRAME_BYTES, PATIENT, STREAM_WINDOW_BYTES};
 use super::handshake_limit::{HandshakeGuard, HandshakeLimiter};
 use super::member_verifier::Pins;
@@ -163,6 +164,7 @@ async fn serve(shared: Arc<Shared>, tcp: TcpStream, remote: SocketAddr, config: 
     tracing::debug!(%remote, peer = ?described.peer, "cluster connection opened");
     ::metrics::gauge!(metrics::OPEN, "class" => class).increment(1);
     if class == "secondary" {
+        prefer_bbr(stream.get_ref().0);
         let (sent, received) = (::metrics::counter!(metrics::LINK_SENT_BYTES), ::metrics::counter!(metrics::LINK_RECEIVED_BYTES));
         converse(&shared, Metered::new(shared.silence.wrap(stream), sent, received), described, routes).await;
     } else {

@@ -342,6 +342,8 @@ pub struct Machine {
     pub has_plaintext_listener: bool,
     /// Whether the memory of the process can be swapped to a disk.
     pub can_swap: bool,
+    /// Whether the kernel denies the congestion control BBR to the process.
+    pub lacks_bbr: bool,
     /// The keys of its configuration that no server has, with their places.
     pub unknown_keys: Vec<String>,
 }

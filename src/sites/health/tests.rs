@@ -136,6 +136,7 @@ fn each_fault_has_its_findings_and_no_others() {
         (|set| set.sites[0].is_upgrade_unfinished = true, &[Kind::UpgradeUnfinished]),
         (|set| set.sites[1].nodes[1].process.as_mut().unwrap().release.push('1'), &[Kind::MixedReleases]),
         (|set| settings(set).portable_tokens = false, &[Kind::Checklist]),
+        (|set| set.sites[1].nodes[1].process.as_mut().unwrap().machine.lacks_bbr = true, &[Kind::Checklist]),
     ];
     for (fault, expected) in cases {
         let mut set = protected(3);

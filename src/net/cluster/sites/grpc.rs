@@ -17,7 +17,8 @@ use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
 
 use super::connection::{Lane, NodeReport, SiteConnection, SiteDialer, SiteError};
-use crate::connection::{CallError, Connection, Failure, KeepAlive, PATIENT, origin};
+use crate::congestion::prefer_bbr;
+use crate::connection::{CallError, Connection, Failure, KeepAlive, PATIENT, connect, origin};
 use crate::forward_service::FORWARD_MESSAGE_BYTES_MAX;
 use crate::link_service::MESSAGES_AHEAD;
 use crate::wire::replication::failover_client::FailoverClient;
@@ -53,8 +54,9 @@ pub struct GrpcDialer {
 impl SiteDialer for GrpcDialer {
     async fn dial(&self, addr: &str, identity: &PeerCredentials, lane: Lane) -> Result<Arc<dyn SiteConnection>, String> {
         let keep_alive = if lane == Lane::Stream { STREAM_KEEP_ALIVE } else { PATIENT };
-        let opened = Connection::open(addr, identity, keep_alive, FRAME_BYTES, &self.silence).await;
-        let (connection, node_name) = opened.inspect_err(|_| ::metrics::counter!(metrics::DIALS_FAILED).increment(1))?;
+        let open =
+            async { Connection::open(connect(addr).await.inspect(prefer_bbr)?, identity, keep_alive, FRAME_BYTES, &self.silence).await };
+        let (connection, node_name) = open.await.inspect_err(|_| ::metrics::counter!(metrics::DIALS_FAILED).increment(1))?;
         let received_bytes = Arc::<AtomicU64>::default();
         let service = count_responses(connection.clone(), received_bytes.clone());
         Ok(Arc::new(GrpcConnection { connection, service, node_name, received_bytes }))

@@ -19,6 +19,12 @@ pub(super) fn check(set: &Set, findings: &mut Findings) {
     if let Some(nodes) = nodes_where(set, |machine| machine.can_swap) {
         open(&format!("Keys can be swapped to a disk: {nodes}."), "Turn swap off, encrypt it, or set `MemorySwapMax=0`.");
     }
+    if let Some(nodes) = nodes_where(set, |machine| machine.lacks_bbr).filter(|_| set.sites.len() > 1) {
+        open(
+            &format!("The kernel denies BBR, so lost packets can delay replication by seconds: {nodes}."),
+            "Run `modprobe tcp_bbr` on those machines, also at each boot, and restart their nodes.",
+        );
+    }
     for (site, node) in set.nodes().filter(|(_, node)| node.is_unlisted) {
         let advice = format!("If the node is yours, add the line `{} # {}`: key shares go to listed nodes.", node.api_address, site.id);
         open(&format!("Your list of nodes lacks {} at {}.", node.name, site.id), &advice);
