@@ -1,5 +1,6 @@
 //! The last change of the versions of a secret. It is stored with the secret's metadata, so a secondary sends the primary's event.
 
+use prost::Message;
 use serde::{Deserialize, Serialize};
 
 /// A request that changes existing versions.
@@ -19,10 +20,19 @@ pub enum VersionChange {
 impl VersionChange {
     /// Returns the change that has written this row of metadata.
     pub fn in_row(plaintext: &[u8]) -> Option<Self> {
-        #[derive(Deserialize)]
+        #[derive(Message)]
         struct Metadata {
+            #[prost(bytes = "vec", tag = "13")]
+            last_change: Vec<u8>,
+        }
+        /// Stored by 0.3.0.
+        #[derive(Deserialize)]
+        struct JsonMetadata {
             last_change: VersionChange,
         }
-        serde_json::from_slice(plaintext).ok().map(|metadata: Metadata| metadata.last_change)
+        if plaintext.starts_with(b"{") {
+            return serde_json::from_slice(plaintext).ok().map(|metadata: JsonMetadata| metadata.last_change);
+        }
+        serde_json::from_slice(&Metadata::decode(plaintext).ok()?.last_change).ok()
     }
 }

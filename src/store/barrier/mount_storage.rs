@@ -6,6 +6,7 @@ use serde::de::DeserializeOwned;
 use super::history_notes::FORMER_VALUES;
 use super::{BarrierError, Placement, Txn};
 use coffer_types::limits::PAGE_NAMES_MAX;
+use coffer_types::release::upgraded_row;
 use coffer_types::{KeyPrefix, MountId, Revision, RowKey, Scope, Secret};
 
 /// Path prefix of the rows in [`Storage::portable`], followed by the id of their mount.
@@ -127,6 +128,21 @@ impl<'t> Storage<'t> {
     pub fn get_json<T: DeserializeOwned>(&mut self, name: &str) -> Result<Option<T>, BarrierError> {
         let key = self.key(name);
         self.txn.get_json(&key)
+    }
+
+    /// Returns the value called `name`, as `decode` reads it.
+    ///
+    /// # Errors
+    /// Also if `decode` fails.
+    pub fn get_decoded<T>(&mut self, name: &str, decode: impl FnOnce(&[u8]) -> Option<T>) -> Result<Option<T>, BarrierError> {
+        let key = self.key(name);
+        let Some(bytes) = self.txn.get(&key)? else { return Ok(None) };
+        decode(bytes.expose()).map(Some).ok_or(BarrierError::Damaged(key))
+    }
+
+    /// Reports whether the upgrade to this release is known to be finished, so that all nodes read its new forms of rows.
+    pub fn is_upgraded(&self) -> bool {
+        matches!(self.txn.reader().get(&upgraded_row()), Ok(Some(_)))
     }
 
     /// Like [`Self::get_json`], but a concurrent change of the row is no conflict.

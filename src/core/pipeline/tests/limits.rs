@@ -141,13 +141,14 @@ async fn a_secret_has_24000_versions() {
     test.call(Update, "kv/data/a", json!({"data": {"v": 1}})).await.unwrap();
     let id = test.core.mounts.router().unwrap().at(&NamespaceId::ROOT, "kv/").unwrap().mount.id.clone();
     let add_versions = |txn: &mut Txn, _| {
-        for row in txn.stored_paths(&KeyPrefix::new(Scope::Shared, format!("{id}/")), None, 10).unwrap().into_iter().map(RowKey::shared) {
-            let Some(mut record) = txn.get_json::<Value>(&row).unwrap().filter(|record| record["versions"].is_object()) else { continue };
-            record["versions"] = (1..24_000).map(|number| (number.to_string(), record["versions"]["1"].clone())).collect();
-            record["current"] = 23_999.into();
-            record["max_versions"] = 24_000.into();
-            txn.put_json(row, &record);
-        }
+        let version = json!({"c": 1_800_000_000_000_u64, "cb": {"a": "root", "o": "update"}});
+        let versions: Value = (1..24_000).map(|number| (number.to_string(), version.clone())).collect();
+        // The form of an unfinished upgrade, which is the larger one.
+        let record = json!({
+            "current": 23_999, "oldest": 0, "created_ms": 0, "updated_ms": 0, "max_versions": 24_000,
+            "cas_required": false, "delete_version_after": "Unset", "versions": versions,
+        });
+        txn.put_json(RowKey::shared(format!("{id}/metadata/a")), &record);
     };
     seed(&test, 1, add_versions).await;
     for version in [24_000, 24_001] {

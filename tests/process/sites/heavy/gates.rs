@@ -6,6 +6,7 @@
 mod entries;
 mod link;
 mod pages;
+mod steady;
 mod writes;
 
 use serde_json::json;

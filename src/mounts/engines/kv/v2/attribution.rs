@@ -5,21 +5,25 @@ use serde_json::{Value, json};
 
 use coffer_sdk::Call;
 
-/// Longest stored display name, in characters: the record of a key has one for each version.
+/// Longest stored display name, in characters: the record of a key may have one for each version.
 const ACTOR_MAX: usize = 128;
 
 /// Client and operation of a change.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, prost::Message)]
 pub(super) struct Attribution {
     /// Display name of the token.
     #[serde(rename = "a")]
+    #[prost(string, tag = "1")]
     actor: String,
     #[serde(rename = "o")]
+    #[prost(string, tag = "2")]
     operation: String,
     #[serde(rename = "e", default, skip_serializing_if = "String::is_empty")]
+    #[prost(string, tag = "3")]
     entity_id: String,
     /// Vault's id of a client without an entity.
     #[serde(rename = "c", default, skip_serializing_if = "String::is_empty")]
+    #[prost(string, tag = "4")]
     client_id: String,
 }
 

@@ -10,7 +10,7 @@ use prost::Message;
 use super::super::migrate::{checked, take_plain};
 use super::attribution::Attribution;
 use super::record::{Config, DeleteAfter, KeyRecord, Version};
-use super::{record_name, v1_upgrade, version_name};
+use super::{save, v1_upgrade, version_name};
 use coffer_crypto::hash::Hash;
 use coffer_sdk::migrate::MountImport;
 use coffer_types::Secret;
@@ -172,7 +172,7 @@ fn take_secret(
         last_updated_by: attribution(source.last_updated_by),
         ..KeyRecord::default()
     };
-    import.write(|storage| storage.put_json(&record_name(&source.path), &record))?;
+    import.write(|storage| save(storage, &source.path, &record))?;
     import.report.carry("secrets");
     Ok(())
 }

@@ -10,21 +10,25 @@ mod metadata;
 pub(super) mod migrate;
 mod newest;
 mod record;
+mod record_row;
 mod restore;
 mod rollback;
 pub(super) mod undo;
 mod versions;
 
+use core::fmt::NumBuffer;
+
 use serde_json::{Map, Value, json};
 
 use self::record::{Config, DeleteAfter, KeyRecord};
+use self::record_row::LoadedAttribution;
 use super::search::SearchableSecret;
 use super::walk::Layout;
 use super::{PLAIN, plain_name, v1, v1_upgrade};
 use coffer_sdk::Handler::SyncHandler;
 use coffer_sdk::Operation::{Delete, List, Patch, Read, Update};
 use coffer_sdk::{Body, Call, Endpoint, Engine, EngineError, Field, FieldData, FieldType, Fields, Reply, Storage, WriteScope};
-use coffer_types::{Timestamp, Ttl};
+use coffer_types::{Secret, Timestamp, Ttl};
 
 #[derive(Default)]
 pub(super) struct KvV2 {
@@ -223,11 +227,11 @@ fn nowhere(_: &KvV2, call: &Call<'_>, _: &mut Storage<'_>) -> Result<Reply, Engi
 }
 
 fn record_name(path: &str) -> String {
-    format!("metadata/{path}")
+    ["metadata/", path].concat()
 }
 
 fn version_name(path: &str, number: u64) -> String {
-    format!("version/{path}/{number}")
+    ["version/", path, "/", number.format_into(&mut NumBuffer::new())].concat()
 }
 
 /// Returns the row with the data of a version.
@@ -239,8 +243,8 @@ fn load(storage: &mut Storage<'_>, path: &str) -> Result<Option<KeyRecord>, Engi
     load_as(storage, path)
 }
 
-fn load_as<A: Default + serde::de::DeserializeOwned>(storage: &mut Storage<'_>, path: &str) -> Result<Option<KeyRecord<A>>, EngineError> {
-    match storage.get_json(&record_name(path))? {
+fn load_as<A: LoadedAttribution>(storage: &mut Storage<'_>, path: &str) -> Result<Option<KeyRecord<A>>, EngineError> {
+    match storage.get_decoded(&record_name(path), record_row::decode)? {
         Some(record) => Ok(Some(record)),
         None => Ok(v1_upgrade::v1_upgrade_time(storage, path)?.map(KeyRecord::of_version_1)),
     }
@@ -256,7 +260,11 @@ fn contents(call: &Call<'_>, storage: &mut Storage<'_>, path: &str) -> Result<Se
 }
 
 fn save(storage: &mut Storage<'_>, path: &str, record: &KeyRecord) {
-    storage.put_json(&record_name(path), record);
+    if storage.is_upgraded() {
+        storage.put(&record_name(path), Secret::new(record_row::encode(record)));
+    } else {
+        storage.put_json(&record_name(path), record);
+    }
 }
 
 fn load_config(storage: &mut Storage<'_>) -> Result<Config, EngineError> {
