@@ -337,6 +337,9 @@ pub struct PrimaryCall {
     /// The header with the condition of the write, as `name: value`.
     #[prost(string, optional, tag = "17")]
     pub condition: ::core::option::Option<::prost::alloc::string::String>,
+    /// The body of a call that is not JSON.
+    #[prost(bytes = "bytes", tag = "18")]
+    pub payload: ::prost::bytes::Bytes,
 }
 /// Nested message and enum types in `PrimaryCall`.
 pub mod primary_call {

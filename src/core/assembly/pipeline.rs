@@ -10,7 +10,7 @@ use crate::base::{ErrorStatus, RotationAuditor, Rounds, SiteSet};
 use crate::pipeline::Pipeline;
 use crate::pipeline::admission::{Admission, AdmissionController};
 use crate::pipeline::prepare::{Auditor, Preparer};
-use crate::pipeline::remote::{ClientIndexes, Freshness, PrimaryForwarder, Reporter, Sites};
+use crate::pipeline::remote::{ClientIndexes, CommitSender, Freshness, PrimaryForwarder, Reporter, Sites};
 use crate::pipeline::stages::{EventPublisher, Handlers, Logins, Stages};
 use coffer_types::WalIndex;
 
@@ -92,6 +92,7 @@ impl Services {
             replication: self.replication.clone(),
             gate: self.gate.clone(),
             primary: primary.clone(),
+            commits: CommitSender::new(primary.clone()),
         });
         Arc::new(Freshness {
             context: self.context.clone(),

@@ -2,25 +2,57 @@
 //!
 //! A call travels as a forwarded write to a path that no endpoint has, so clients cannot send one.
 
+use bytes::Bytes;
+use prost::Message;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use super::release::{SingleCommit, SingleResult};
 use crate::access::identity::Login;
 use crate::access::mfa::UsedPasscode;
-use crate::base::{Durability, MissingSites};
+use crate::base::MissingSites;
 use crate::set::{Call, CallError, Delivery, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_rules::{Delegation, Primacy};
 use coffer_sdk::EngineError;
 use coffer_types::{Position, object};
 
+/// The form of a call in its message.
+pub trait CallBody: Sized {
+    fn put(&self, message: &mut PrimaryWriteRequest);
+    /// Returns `None` if the body is invalid.
+    fn take(message: &mut PrimaryWriteRequest) -> Option<Self>;
+}
+
+impl<T: Serialize + DeserializeOwned> CallBody for T {
+    fn put(&self, message: &mut PrimaryWriteRequest) {
+        message.data = object(json!(self));
+    }
+
+    fn take(message: &mut PrimaryWriteRequest) -> Option<Self> {
+        serde_json::from_value(Value::Object(std::mem::take(&mut message.data))).ok()
+    }
+}
+
+impl CallBody for Commits {
+    fn put(&self, message: &mut PrimaryWriteRequest) {
+        message.payload = self.encode_to_vec().into();
+    }
+
+    fn take(message: &mut PrimaryWriteRequest) -> Option<Self> {
+        Self::decode(std::mem::take(&mut message.payload)).ok()
+    }
+}
+
 /// A call of a secondary to its primary.
-pub trait PrimaryCall: Call<Reply: Serialize + DeserializeOwned> + Serialize {
+pub trait PrimaryCall: Call<Reply: Serialize + DeserializeOwned> + CallBody {
     /// Path of the forwarded write that carries the call.
     const PATH: &str;
 
     fn encode(&self) -> PrimaryWriteRequest {
-        PrimaryWriteRequest::of_cluster(String::new(), Self::PATH, object(json!(self)))
+        let mut message = PrimaryWriteRequest::of_cluster(String::new(), Self::PATH, Map::new());
+        self.put(&mut message);
+        message
     }
 
     /// On the primary: returns the data of the response.
@@ -78,10 +110,10 @@ macro_rules! primary_calls {
 
         impl ReceivedCall {
             /// Takes the call out of `message`. Returns `None` for a client's write, which stays unchanged.
-            pub fn decode(message: &mut PrimaryWriteRequest) -> Option<serde_json::Result<Self>> {
-                let mut take_data = || Value::Object(std::mem::take(&mut message.data));
+            pub fn decode(message: &mut PrimaryWriteRequest) -> Option<Result<Self, EngineError>> {
+                let invalid = |path| EngineError::Invalid(format!("invalid call of {path}"));
                 match message.path.as_str() {
-                    $($path => Some(serde_json::from_value(take_data()).map(Self::$name)),)*
+                    $($path => Some(CallBody::take(message).map(Self::$name).ok_or_else(|| invalid($path))),)*
                     _ => None,
                 }
             }
@@ -98,8 +130,10 @@ primary_calls! {
     Report(ClusterReport) -> (), AtMostOnce, "sys/internal/mounts/report";
     /// Runs a plugin's renewal or revocation that writes shared rows.
     LeaseOperation(LeaseOperation) -> LeaseResult, AtMostOnce, "sys/internal/plugins/lease";
-    /// Commits the shared part of a transaction.
-    Commit(SharedWrites) -> CommitResult, AtMostOnce, "sys/internal/portable/commit";
+    /// Commits the shared parts of transactions.
+    Commits(Commits) -> CommitResults, AtMostOnce, "sys/internal/portable/commits";
+    /// Commits one, until the upgrade is finished.
+    SingleCommit(SingleCommit) -> SingleResult, AtMostOnce, "sys/internal/portable/commit";
     /// Lists the secondaries that lack a record.
     MissingSites(GetMissingSites) -> MissingSites, Idempotent, "sys/internal/portable/absent-sites";
     /// Confirms that the position of the response covers all acknowledged writes.
@@ -116,7 +150,11 @@ pub struct GetMissingSites {
 }
 
 #[derive(Serialize, Deserialize)]
-pub struct GetReadIndex {}
+pub struct GetReadIndex {
+    /// No client waits, so the primary may wait for its periodic probes of the failover group.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_background: bool,
+}
 
 /// Passcodes that a login at a secondary uses.
 #[derive(Serialize, Deserialize)]
@@ -141,21 +179,44 @@ pub struct LeaseOperation {
     pub request: String,
 }
 
-/// The shared part of a transaction.
-#[derive(Default, Serialize, Deserialize)]
-pub struct SharedWrites {
-    /// Paths, with the hash of the ciphertext if the row exists.
-    pub read: Vec<(String, Option<String>)>,
-    /// Paths, with the plaintext in base64 unless the row is deleted. In order: a group writes a row once for each member.
-    pub written: Vec<(String, Option<String>)>,
-    /// Paths of which only uses are spent, with the plaintext that was read, in base64. A primary that ignores them reports a conflict.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub counted: Vec<(String, String)>,
+/// Transactions that travel together. Each has its own preconditions and its own outcome.
+#[derive(Message)]
+#[prost(skip_debug)]
+pub struct Commits {
+    #[prost(message, repeated, tag = "1")]
+    pub parts: Vec<SharedWrites>,
     /// The secondary's wall time, from which it has computed all times of expiry.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[prost(uint64, optional, tag = "2")]
     pub time_ms: Option<u64>,
-    pub durability: Durability,
+    /// The name of a [`Durability`](crate::base::Durability).
+    #[prost(string, tag = "3")]
+    pub durability: String,
+    #[prost(bool, tag = "4")]
     pub needs_confirmation: bool,
+}
+
+/// The shared part of a transaction.
+#[derive(Clone, Message)]
+#[prost(skip_debug)]
+pub struct SharedWrites {
+    /// With the hash of the ciphertext, if the row exists.
+    #[prost(message, repeated, tag = "1")]
+    pub read: Vec<SharedRow>,
+    /// With the plaintext, unless the row is deleted. In order: a group writes a row once for each member.
+    #[prost(message, repeated, tag = "2")]
+    pub written: Vec<SharedRow>,
+    /// Rows of which only uses are spent, with the plaintext that was read.
+    #[prost(message, repeated, tag = "3")]
+    pub counted: Vec<SharedRow>,
+}
+
+#[derive(Clone, Message)]
+#[prost(skip_debug)]
+pub struct SharedRow {
+    #[prost(string, tag = "1")]
+    pub path: String,
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub value: Option<Bytes>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -175,9 +236,18 @@ pub struct LeaseResult {
 }
 
 #[derive(Serialize, Deserialize)]
-pub struct CommitResult {
-    /// False after a conflict.
-    pub committed: bool,
+pub struct CommitResults {
+    /// In the order of [`Commits::parts`].
+    pub outcomes: Vec<CommitOutcome>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CommitOutcome {
+    Committed,
+    Conflict,
+    /// The secondary may not write these rows.
+    Forbidden,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -223,7 +293,7 @@ mod tests {
         );
         check::<ClusterReport>("sys/internal/mounts/report", r#"{"mount":"m","cluster":"c","report":{"k":1}}"#, &["null"]);
         check::<LeaseOperation>("sys/internal/plugins/lease", r#"{"mount":"m","request":"AA=="}"#, &[r#"{"plugin_reply":"AA=="}"#]);
-        check::<SharedWrites>(
+        check::<SingleCommit>(
             "sys/internal/portable/commit",
             r#"{"read":[["a",null],["b","ff"]],"written":[["a","AA=="],["b",null]],"durability":"sync","needs_confirmation":true}"#,
             &[r#"{"committed":false}"#],
@@ -247,9 +317,20 @@ mod tests {
     }
 
     #[test]
+    fn commits_keep_their_bytes() {
+        let rows = |path: &str, value: Option<&'static str>| vec![SharedRow { path: path.to_owned(), value: value.map(Bytes::from) }];
+        let part = SharedWrites { read: rows("a", None), written: rows("b", Some("")), counted: rows("c", Some("v")) };
+        let commits = Commits { parts: vec![part], time_ms: Some(7), durability: "sync".to_owned(), needs_confirmation: true };
+        let expected = b"\x0a\x14\x0a\x03\x0a\x01a\x12\x05\x0a\x01b\x12\x00\x1a\x06\x0a\x01c\x12\x01v\x10\x07\x1a\x04sync\x20\x01";
+        assert_eq!(PrimaryCall::encode(&commits).payload, &expected[..]);
+        let outcomes = vec![CommitOutcome::Committed, CommitOutcome::Conflict, CommitOutcome::Forbidden];
+        assert_eq!(commits.encode_reply(CommitResults { outcomes }), json!({"outcomes": ["committed", "conflict", "forbidden"]}));
+    }
+
+    #[test]
     fn only_a_rejection_proves_that_a_commit_has_not_happened() {
         for (status, is_rejection) in [(200, false), (500, false), (400, true), (413, true), (503, true)] {
-            let error = SharedWrites::decode_reply(PrimaryWriteResponse { status, ..Default::default() }).err().unwrap();
+            let error = Commits::decode_reply(PrimaryWriteResponse { status, ..Default::default() }).err().unwrap();
             assert_eq!(matches!(error, CallError::Rejected(_)), is_rejection, "{status}");
         }
     }

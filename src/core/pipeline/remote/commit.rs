@@ -5,19 +5,19 @@
 //!
 //! | Step | After a failure in this step |
 //! | --- | --- |
-//! | the secondary sends the rows, until a primary has received them | nothing is written |
+//! | the secondary sends the rows (`commit_sender`), until a primary has received them | nothing is written |
 //! | the primary checks the filter and the hashes | nothing is written. After a conflict, the secondary catches up and runs the request again |
 //! | the primary commits, and responds | the outcome is unknown |
 //! | the secondary receives the record, and confirms it (`forwarder`) | the outcome is unknown |
 //! | the secondary commits its local rows (`base::context::portable`) | new rows only expire, but a spent use stays spent |
 
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use tokio::time::{Instant, sleep, timeout};
+use bytes::Bytes;
+use tokio::time::{Instant, sleep};
 
-use super::call::{CommitResult, Replied, SharedWrites};
+use super::call::{CommitOutcome, CommitResults, Commits, SharedRow, SharedWrites};
 use super::sites::Sites;
 use crate::access::token::TokenEntry;
 use crate::base::{CommitError, Footprint, NodeState, RemoteCommit, RequestError, SiteSet as _, WriteError, identity_keys, keys, portable};
@@ -28,29 +28,70 @@ use coffer_sdk::{EngineError, MountClass};
 use coffer_shipping::RowFilter as _;
 use coffer_storage::ReadView;
 use coffer_types::limits::{CLOCK_TOLERANCE, FAILOVER_POLL_INTERVAL};
-use coffer_types::{RowKey, Secret};
+use coffer_types::{Position, RowKey, Secret};
 
-/// Longer than a wait for a failover of the primary's node, or for a confirmation.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
 const COMMITS: &str = "coffer_portable_commits_total";
 const NO_PRIMARY: &str = "this site cannot change portable tokens or leases while it has no primary: use another site";
 const BEHIND: &str = "this site is behind its primary, try again";
 const OTHER_CLOCK: &str = "the clocks of this site and its primary differ by more than five minutes, so it cannot change portable tokens or \
                            leases: correct the clocks, or use another site";
+pub(super) const FORBIDDEN: &str = "the primary's settings or paths filter don't let this site write these rows";
 
-fn version_of(ciphertext: &[u8]) -> String {
-    blake3::hash(ciphertext).to_string()
+type Version = [u8; blake3::OUT_LEN];
+
+fn version_of(ciphertext: &[u8]) -> Version {
+    blake3::hash(ciphertext).into()
 }
 
-fn decode(text: &str) -> Result<Secret<Vec<u8>>, EngineError> {
-    STANDARD.decode(text).map(Secret::new).map_err(|_| EngineError::invalid("a value must be in base64"))
+fn shared_row(key: &RowKey, value: Option<&[u8]>) -> SharedRow {
+    SharedRow { path: key.path.to_string(), value: value.map(Bytes::copy_from_slice) }
+}
+
+/// Returns the last value that `rows` have for `path`.
+fn value_in<'r>(rows: &'r [SharedRow], path: &str) -> Option<&'r [u8]> {
+    rows.iter().rfind(|row| row.path == path)?.value.as_deref()
+}
+
+/// The transaction of the primary for all commits of one call.
+struct SharedTxn<'t, 'c> {
+    txn: &'t mut Txn,
+    /// Most commits read the same rows, such as a role.
+    versions: HashMap<&'c str, Option<Version>>,
+    /// The rows that earlier commits have written.
+    written: HashSet<&'c str>,
+}
+
+impl<'t, 'c> SharedTxn<'t, 'c> {
+    fn new(txn: &'t mut Txn) -> Self {
+        Self { txn, versions: HashMap::new(), written: HashSet::new() }
+    }
+
+    fn is_unchanged(&mut self, read: &'c SharedRow) -> Result<bool, BarrierError> {
+        let path = read.path.as_str();
+        if self.written.contains(path) {
+            return Ok(false);
+        }
+        if !self.versions.contains_key(path) {
+            self.versions.insert(path, self.txn.get_raw(&RowKey::shared(path))?.map(|ciphertext| version_of(&ciphertext)));
+        }
+        Ok(self.versions[path].as_ref().map(Version::as_slice) == read.value.as_deref())
+    }
+
+    fn write(&mut self, row: &'c SharedRow) {
+        let key = RowKey::shared(row.path.as_str());
+        match &row.value {
+            Some(value) => self.txn.put(key, Secret::new(value.to_vec())),
+            None => self.txn.delete(key),
+        }
+        self.txn.mark_critical();
+        self.written.insert(&row.path);
+    }
 }
 
 impl Sites {
     /// `view` has the rows that `part` has read.
-    fn encode_writes(&self, part: SharedPart, view: &dyn ReadView, needs_confirmation: bool) -> Result<SharedWrites, WriteError> {
-        let durability = Footprint::current().map(|footprint| footprint.state().level).unwrap_or_default();
-        let mut commit = SharedWrites { time_ms: Some(self.context.now().0), durability, needs_confirmation, ..SharedWrites::default() };
+    fn encode_writes(&self, part: SharedPart, view: &dyn ReadView) -> Result<SharedWrites, WriteError> {
+        let mut commit = SharedWrites::default();
         for key in part.read {
             let stored = view.get(&key).map_err(BarrierError::from)?;
             if let Some(stored) = &stored
@@ -58,52 +99,50 @@ impl Sites {
             {
                 let read = decrypt_value(&self.context.keys()?.keyring, &key, &stored.value)?;
                 if self.merge_uses(&key, ChangedRow { read: read.expose(), written: written.expose(), stored: read.expose() }).is_some() {
-                    commit.counted.push((key.path.to_string(), STANDARD.encode(read.expose())));
+                    commit.counted.push(shared_row(&key, Some(read.expose())));
                 }
             }
-            commit.read.push((key.path.to_string(), stored.map(|stored| version_of(&stored.value))));
+            commit.read.push(shared_row(&key, stored.map(|stored| version_of(&stored.value)).as_ref().map(Version::as_slice)));
         }
-        for (key, write) in part.written {
-            let value = match write {
-                Write::Put(value) => Some(STANDARD.encode(value.expose())),
-                Write::Delete => None,
+        for (key, write) in &part.written {
+            commit.written.push(match write {
+                Write::Put(value) => shared_row(key, Some(value.expose())),
+                Write::Delete => shared_row(key, None),
                 Write::PutRaw(_) => return Err(EngineError::Internal("a secondary has written a raw shared row".to_owned()).into()),
-            };
-            commit.written.push((key.path.to_string(), value));
+            });
         }
         Ok(commit)
     }
 
-    /// Writes the rows to `txn`. Returns false on a conflict.
-    fn apply_writes(&self, writes: &SharedWrites, txn: &mut Txn) -> Result<bool, EngineError> {
+    /// Writes all rows of one commit, or none after a conflict. The secondary has only the rows that `is_selected`.
+    fn apply_writes<'c>(
+        &self,
+        writes: &'c SharedWrites,
+        is_selected: impl Fn(&str) -> bool,
+        shared: &mut SharedTxn<'_, 'c>,
+    ) -> Result<CommitOutcome, EngineError> {
         let mut merged = Vec::new();
-        for (path, version) in &writes.read {
-            let key = RowKey::shared(path.as_str());
-            if txn.get_raw(&key)?.map(|ciphertext| version_of(&ciphertext)) != *version {
-                let Some(value) = self.merge_counted_row(writes, &key, txn)? else { return Ok(false) };
+        for read in writes.read.iter().filter(|row| is_selected(&row.path)) {
+            if !shared.is_unchanged(read)? {
+                let key = RowKey::shared(read.path.as_str());
+                let Some(value) = self.merge_counted_row(writes, &key, shared.txn)? else { return Ok(CommitOutcome::Conflict) };
                 merged.push((key, value));
             }
         }
-        for (path, value) in &writes.written {
-            let key = RowKey::shared(path.as_str());
-            match value {
-                Some(text) => txn.put(key, decode(text)?),
-                None => txn.delete(key),
-            }
+        for row in &writes.written {
+            shared.write(row);
         }
         for (key, value) in merged {
-            txn.put(key, value);
+            shared.txn.put(key, value);
         }
-        txn.mark_critical();
-        Ok(true)
+        Ok(CommitOutcome::Committed)
     }
 
     /// Returns the value to store in a row that has changed since the secondary read it; `None` on a conflict.
     fn merge_counted_row(&self, writes: &SharedWrites, key: &RowKey, txn: &mut Txn) -> Result<Option<Secret<Vec<u8>>>, EngineError> {
-        let Some((_, read)) = writes.counted.iter().find(|(path, _)| *path == *key.path) else { return Ok(None) };
-        let Some((_, Some(written))) = writes.written.iter().rfind(|(path, _)| *path == *key.path) else { return Ok(None) };
+        let Some((read, written)) = value_in(&writes.counted, &key.path).zip(value_in(&writes.written, &key.path)) else { return Ok(None) };
         let Some(stored) = txn.get(key)? else { return Ok(None) };
-        Ok(self.merge_uses(key, ChangedRow { read: decode(read)?.expose(), written: decode(written)?.expose(), stored: stored.expose() }))
+        Ok(self.merge_uses(key, ChangedRow { read, written, stored: stored.expose() }))
     }
 
     fn merge_uses(&self, key: &RowKey, values: ChangedRow<'_>) -> Option<Secret<Vec<u8>>> {
@@ -123,8 +162,8 @@ impl Sites {
         view: &dyn ReadView,
         needs_confirmation: bool,
     ) -> Result<RemoteCommit, WriteError> {
-        let writes = self.encode_writes(part, view, needs_confirmation)?;
-        let result = self.exchange_commit(&writes).await;
+        let writes = self.encode_writes(part, view)?;
+        let result = self.exchange_commit(&writes, needs_confirmation).await;
         let outcome = match &result {
             Ok(RemoteCommit::Done(_)) => "committed",
             Ok(RemoteCommit::Conflict | RemoteCommit::Promoted) => "conflict",
@@ -135,65 +174,76 @@ impl Sites {
         result
     }
 
-    async fn exchange_commit(&self, writes: &SharedWrites) -> Result<RemoteCommit, WriteError> {
-        let Some(Replied { reply, position, .. }) = self.send_across_failover(writes).await? else { return Ok(RemoteCommit::Promoted) };
-        match (reply.committed, self.primary.wait_until_replicated(position).await) {
-            (true, true) => Ok(RemoteCommit::Done(position)),
-            (true, false) => Err(CommitError::Unknown.into()),
-            (false, true) => Ok(RemoteCommit::Conflict),
-            (false, false) => Err(EngineError::Unavailable(BEHIND.to_owned()).into()),
+    async fn exchange_commit(&self, writes: &SharedWrites, needs_confirmation: bool) -> Result<RemoteCommit, WriteError> {
+        let Some((outcome, position)) = self.send_across_failover(writes, needs_confirmation).await? else {
+            return Ok(RemoteCommit::Promoted);
+        };
+        match outcome {
+            CommitOutcome::Committed if self.primary.wait_until_replicated(position).await => Ok(RemoteCommit::Done(position)),
+            CommitOutcome::Committed => Err(CommitError::Unknown.into()),
+            CommitOutcome::Conflict if self.primary.wait_until_replicated(position).await => Ok(RemoteCommit::Conflict),
+            CommitOutcome::Conflict => Err(EngineError::Unavailable(BEHIND.to_owned()).into()),
+            CommitOutcome::Forbidden => Err(EngineError::Unavailable(FORBIDDEN.to_owned()).into()),
         }
     }
 
     /// Sends `writes` until a primary has received them. Returns `None` if this cluster has become the primary.
-    async fn send_across_failover(&self, writes: &SharedWrites) -> Result<Option<Replied<CommitResult>>, WriteError> {
+    async fn send_across_failover(
+        &self,
+        writes: &SharedWrites,
+        needs_confirmation: bool,
+    ) -> Result<Option<(CommitOutcome, Position)>, WriteError> {
         let deadline = Instant::now() + self.gate.failover_time();
         while self.context.store.role().is_secondary() {
             if self.is_cut_off() || Instant::now() >= deadline || self.lifecycle.node_state() != NodeState::Active {
                 return Err(EngineError::Unavailable(NO_PRIMARY.to_owned()).into());
             }
-            match timeout(RESPONSE_TIMEOUT, self.primary.commit(writes)).await {
-                Ok(Ok(replied)) => return Ok(Some(replied)),
-                Ok(Err(CallError::NotSent(_))) => sleep(FAILOVER_POLL_INTERVAL).await,
-                Ok(Err(CallError::Rejected(error))) => return Err(error.into()),
-                Ok(Err(CallError::Unknown(_))) | Err(_) => return Err(CommitError::Unknown.into()),
+            match self.commits.send(writes, needs_confirmation).await {
+                Ok(reply) => return Ok(Some(reply)),
+                Err(CallError::NotSent(_)) => sleep(FAILOVER_POLL_INTERVAL).await,
+                Err(CallError::Rejected(error)) => return Err(error.into()),
+                Err(CallError::Unknown(_)) => return Err(CommitError::Unknown.into()),
             }
         }
         Ok(None)
     }
 
-    /// On the primary: commits the writes of the secondary `id`.
-    pub async fn commit_for_secondary(&self, id: &str, writes: &mut SharedWrites) -> Result<CommitResult, RequestError> {
-        if writes.time_ms.is_some_and(|time_ms| Duration::from_millis(time_ms.abs_diff(self.context.now().0)) > CLOCK_TOLERANCE) {
+    /// On the primary: commits the transactions of the secondary `id` in one log entry, except for those that fail their checks.
+    pub async fn commit_for_secondary(&self, id: &str, commits: &Commits) -> Result<CommitResults, RequestError> {
+        if commits.time_ms.is_some_and(|time_ms| Duration::from_millis(time_ms.abs_diff(self.context.now().0)) > CLOCK_TOLERANCE) {
             return Err(EngineError::Unavailable(OTHER_CLOCK.to_owned()).into());
         }
         let footprint = Footprint::current().filter(|_| self.context.store.capabilities().shared_writes).ok_or(RequestError::NoActive)?;
-        self.check_commit(id, writes)?;
-        footprint.raise(writes.durability);
-        let committed = self.context.write(|txn| self.apply_writes(writes, txn)).await?;
-        footprint.state().is_lease_change = committed && writes.needs_confirmation;
-        Ok(CommitResult { committed })
-    }
-
-    /// A secondary writes only rows that its filter selects: portable ones, and those of a login: its entity, and the rows of the auth method,
-    /// where it spends a secret ID.
-    fn check_commit(&self, id: &str, commit: &mut SharedWrites) -> Result<(), EngineError> {
+        footprint.raise(commits.durability.parse().map_err(|_| EngineError::invalid("a commit has an unknown durability"))?);
         let filter = self.replication.filters.filter_of(id).map_err(EngineError::Unavailable)?;
         let is_selected = |path: &str| filter.as_ref().is_none_or(|filter| filter.selects(path));
+        let is_writable = self.writable_rows()?;
+        let write = self.context.write(|txn| {
+            let mut shared = SharedTxn::new(txn);
+            let mut outcomes = Vec::with_capacity(commits.parts.len());
+            for writes in &commits.parts {
+                let is_permitted = writes.written.iter().all(|row| is_selected(&row.path) && is_writable(&row.path));
+                outcomes.push(if is_permitted { self.apply_writes(writes, is_selected, &mut shared)? } else { CommitOutcome::Forbidden });
+            }
+            Ok(outcomes)
+        });
+        let outcomes = write.await?;
+        footprint.state().is_lease_change = commits.needs_confirmation && outcomes.contains(&CommitOutcome::Committed);
+        Ok(CommitResults { outcomes })
+    }
+
+    /// Returns a test of paths. A secondary writes only portable rows, and those of a login: its entity, and the rows of the auth method,
+    /// where it spends a secret ID.
+    fn writable_rows(&self) -> Result<impl Fn(&str) -> bool, EngineError> {
         let router = self.mounts.router()?;
-        let is_of_auth_method = |path: &str| {
+        let is_of_auth_method = move |path: &str| {
             let mounted = path.split('/').next().and_then(|mount_id| router.by_id(mount_id));
             mounted.is_some_and(|mounted| mounted.class == MountClass::Auth && self.issues_portable(mounted.mount.id.as_str()))
         };
         // Existing tokens and leases outlive the setting.
         let has_portable_rows = self.uses_portable_rows();
         let is_of_token = |path: &str| portable::home_mount_of_row(path).is_some() || identity_keys::is_of_new_entity(path);
-        let is_writable = |path: &str| has_portable_rows && is_of_token(path) || is_of_auth_method(path);
-        if !commit.written.iter().all(|(path, _)| is_selected(path) && is_writable(path)) {
-            return Err(EngineError::Unavailable("the primary's settings or paths filter don't let this site write these rows".to_owned()));
-        }
-        commit.read.retain(|(path, _)| is_selected(path));
-        Ok(())
+        Ok(move |path: &str| has_portable_rows && is_of_token(path) || is_of_auth_method(path))
     }
 }
 
@@ -201,37 +251,57 @@ impl Sites {
 mod tests {
     use super::*;
     use crate::testing::TestCore;
+    use CommitOutcome::{Committed, Conflict};
+
+    fn token(num_uses: u32) -> Vec<u8> {
+        serde_json::to_vec(&TokenEntry { num_uses, ..TokenEntry::default() }).unwrap()
+    }
+
+    fn key() -> RowKey {
+        RowKey::shared("sys/token/id/counted")
+    }
+
+    /// Applies `parts` to a token with four uses. Returns their outcomes, and the remaining uses.
+    async fn apply(parts: impl FnOnce(SharedRow) -> Vec<SharedWrites>) -> (Vec<CommitOutcome>, u32) {
+        let test = TestCore::new(&[]).await;
+        let store = |txn: &mut Txn| {
+            txn.put(key(), Secret::new(token(4)));
+            Ok(())
+        };
+        test.core.context().write(store).await.unwrap();
+        let mut txn = test.core.context().begin().unwrap();
+        let parts = parts(shared_row(&key(), Some(&version_of(&txn.get_raw(&key()).unwrap().unwrap()))));
+        let mut shared = SharedTxn::new(&mut txn);
+        let outcomes = parts.iter().map(|writes| test.core.pipeline.sites.apply_writes(writes, |_| true, &mut shared).unwrap()).collect();
+        (outcomes, txn.get_json::<TokenEntry>(&key()).unwrap().unwrap().num_uses)
+    }
 
     /// The members of a group write the row one after the other.
     #[tokio::test]
     async fn all_uses_of_a_group_are_subtracted_from_a_row_that_has_changed() {
-        let test = TestCore::new(&[]).await;
-        let (context, key) = (test.core.context(), RowKey::shared("sys/token/id/counted"));
-        let entry = |num_uses| TokenEntry { num_uses, ..TokenEntry::default() };
-        let encoded = |num_uses| STANDARD.encode(serde_json::to_vec(&entry(num_uses)).unwrap());
-        let store = |txn: &mut Txn| {
-            txn.put_json(key.clone(), &entry(4));
-            Ok(())
-        };
-        context.write(store).await.unwrap();
-
         for (written, expected) in [
-            (vec![Some(4)], Some(3)),
-            (vec![Some(4), Some(3)], Some(2)),
-            (vec![Some(4), Some(3), Some(2), Some(1)], None),
-            (vec![Some(4), Some(3), Some(2), Some(1), None], None),
+            (vec![Some(4)], (Committed, 3)),
+            (vec![Some(4), Some(3)], (Committed, 2)),
+            (vec![Some(4), Some(3), Some(2), Some(1)], (Conflict, 4)),
+            (vec![Some(4), Some(3), Some(2), Some(1), None], (Conflict, 4)),
         ] {
-            let path = key.path.to_string();
             let writes = SharedWrites {
-                read: vec![(path.clone(), Some("an earlier version".to_owned()))],
-                written: written.iter().map(|num_uses| (path.clone(), num_uses.map(encoded))).collect(),
-                counted: vec![(path, encoded(5))],
-                ..SharedWrites::default()
+                read: vec![shared_row(&key(), Some(b"an earlier version"))],
+                written: written.iter().map(|num_uses| shared_row(&key(), num_uses.map(token).as_deref())).collect(),
+                counted: vec![shared_row(&key(), Some(&token(5)))],
             };
-            let mut txn = context.begin().unwrap();
-            let is_applied = test.core.pipeline.sites.apply_writes(&writes, &mut txn).unwrap();
-            let remaining = txn.get_json::<TokenEntry>(&key).unwrap().unwrap().num_uses;
-            assert_eq!(is_applied.then_some(remaining), expected, "{written:?}");
+            assert_eq!(apply(|_| vec![writes]).await, (vec![expected.0], expected.1), "{written:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_commit_depends_on_the_earlier_ones_of_its_call() {
+        let parts = |read: SharedRow| {
+            let reader = SharedWrites { read: vec![read], ..SharedWrites::default() };
+            let writer = SharedWrites { written: vec![shared_row(&key(), Some(&token(3)))], ..reader.clone() };
+            let user = SharedWrites { counted: vec![shared_row(&key(), Some(&token(4)))], ..writer.clone() };
+            vec![reader.clone(), user.clone(), reader, writer, user.clone(), user.clone(), user]
+        };
+        assert_eq!(apply(parts).await, (vec![Committed, Committed, Conflict, Conflict, Committed, Committed, Conflict], 1));
     }
 }

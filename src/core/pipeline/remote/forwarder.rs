@@ -7,7 +7,7 @@ use futures::future::{Either, select, try_join};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use super::call::{CommitResult, GetMissingSites, PrimaryCall, Replied, SharedWrites};
+use super::call::{GetMissingSites, PrimaryCall, Replied};
 use super::sites::CURRENT_AGE_MAX;
 use crate::base::{Footprint, MissingSites, NodeContext, NodeState, RequestError, WaitCause, WaitTimer, prove_sync};
 use crate::node::lifecycle::Lifecycle;
@@ -58,13 +58,13 @@ impl PrimaryForwarder {
     }
 
     /// Sends a commit. If it changes a lease, this site also proves that no failover has replaced the primary.
-    pub(super) async fn commit(&self, writes: &SharedWrites) -> Result<Replied<CommitResult>, CallError> {
-        if !writes.needs_confirmation {
-            return self.call(writes).await;
+    pub(super) async fn commit<C: PrimaryCall>(&self, call: &C, needs_confirmation: bool) -> Result<Replied<C::Reply>, CallError> {
+        if !needs_confirmation {
+            return self.call(call).await;
         }
         let _wait = WaitTimer::start(WaitCause::OtherSites);
-        let (response, group) = self.send_reading_group(self.with_offer(writes.encode()), SharedWrites::DELIVERY, Urgency::Request).await?;
-        SharedWrites::decode_reply(self.confirm(response, group.as_ref()).await?)
+        let (response, group) = self.send_reading_group(self.with_offer(call.encode()), C::DELIVERY, Urgency::Request).await?;
+        C::decode_reply(self.confirm(response, group.as_ref()).await?)
     }
 
     /// Returns the response of the primary to a client's write. If another node or this cluster must run the request by now, the request

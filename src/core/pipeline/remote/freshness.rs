@@ -87,7 +87,7 @@ impl Freshness {
 
     async fn request_read_index(&self, urgency: Urgency) -> RoundResult {
         let unreachable = |_| "it is unreachable";
-        let call = GetReadIndex {};
+        let call = GetReadIndex { is_background: urgency == Urgency::Background };
         let (response, group) =
             self.primary.send_reading_group(call.encode(), GetReadIndex::DELIVERY, urgency).await.map_err(unreachable)?;
         let Replied { reply: index, position, .. } = GetReadIndex::decode_reply(response).map_err(unreachable)?;
@@ -100,9 +100,10 @@ impl Freshness {
     }
 
     /// On the primary: confirms that its position covers all acknowledged writes, or leaves the read of the group to the secondary.
-    pub async fn read_index_for_secondary(&self, offer: Offer) -> Result<ReadIndex, RequestError> {
+    pub async fn read_index_for_secondary(&self, call: &GetReadIndex, offer: Offer) -> Result<ReadIndex, RequestError> {
         if !offer.proves_primacy {
-            self.gate.confirm_primacy(Urgency::Request).await.map_err(|_| RequestError::NoActive)?;
+            let urgency = if call.is_background { Urgency::Background } else { Urgency::Request };
+            self.gate.confirm_primacy(urgency).await.map_err(|_| RequestError::NoActive)?;
         }
         self.context.raft.read_barrier().await.map_err(|_| RequestError::NoActive)?;
         let primacy = self.gate.primacy().map_err(|_| RequestError::NoActive)?.filter(|_| offer.proves_primacy);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
+use super::commit_sender::CommitSender;
 use super::forwarder::PrimaryForwarder;
 use crate::base::{NodeCheck, NodeContext, RemoteCommit, SiteSet, WriteError, keys, portable, prove_sync};
 use crate::mounts::MountTable;
@@ -27,9 +28,10 @@ pub struct Sites {
     pub replication: Arc<Replication>,
     pub gate: Arc<SyncGate>,
     pub primary: Arc<PrimaryForwarder>,
+    pub commits: Arc<CommitSender>,
 }
 
-prove_sync!(Sites: context, lifecycle, mounts, replication, gate, primary);
+prove_sync!(Sites: context, lifecycle, mounts, replication, gate, primary, commits);
 
 impl Sites {
     /// Of a secondary: whether it may send the entity of a first login with the token.

@@ -9,7 +9,7 @@ use super::Pipeline;
 use crate::base::{Durability, Footprint, NodeState, RequestError, Response, WriteError};
 use crate::pipeline::admission::{Arrival, caller_id};
 use crate::pipeline::prepare::{ApprovalSource, DURABILITY_HEADER, RequestContext, RequestOrigin};
-use crate::pipeline::remote::{PrimaryCall as _, ReceivedCall, run_lease_operation};
+use crate::pipeline::remote::{PrimaryCall as _, ReceivedCall, SingleResult, run_lease_operation};
 use crate::pipeline::stages::Stages;
 use crate::set::{Offer, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_sdk::{Caller, ClientConnection, EngineError, FieldData, Request};
@@ -30,7 +30,7 @@ impl Pipeline {
     pub async fn serve_secondary(&self, secondary_id: &str, mut message: PrimaryWriteRequest) -> Option<PrimaryWriteResponse> {
         let result = match ReceivedCall::decode(&mut message) {
             Some(Ok(call)) => Box::pin(self.serve_call(secondary_id, call, &message.caller(), message.offer)).await,
-            Some(Err(_)) => Err(EngineError::Invalid(format!("invalid call of {}", message.path)).into()),
+            Some(Err(error)) => Err(error.into()),
             None => self.serve_write(secondary_id, message).await,
         };
         match result {
@@ -56,7 +56,11 @@ impl Pipeline {
             _ => self.gate.footprint(Durability::Async).map_err(|_| RequestError::NoActive)?,
         };
         // A secondary waits for the record of its commit, and that copy is all that `async` asks for.
-        let has_own_copy = matches!(&call, ReceivedCall::Commit(writes) if !writes.needs_confirmation);
+        let has_own_copy = match &call {
+            ReceivedCall::Commits(call) => !call.needs_confirmation,
+            ReceivedCall::SingleCommit(call) => !call.needs_confirmation,
+            _ => false,
+        };
         let mut response = PrimaryWriteResponse::default();
         let result = Footprint::scope(footprint.clone(), self.run_call(secondary_id, call, caller, offer, &mut response.warnings)).await;
         response.position = self.context.store.positions().performance;
@@ -89,11 +93,12 @@ impl Pipeline {
             ReceivedCall::UsePasscodes(call) => call.encode_reply(logins.use_passcodes_of_secondary(&call).await?),
             ReceivedCall::Report(call) => self.reporter.merge_report(&call, Scope::Shared).await.map(|()| call.encode_reply(()))?,
             ReceivedCall::LeaseOperation(call) => call.encode_reply(run_lease_operation(&self.context, mounts, &call).await?),
-            ReceivedCall::Commit(mut call) => {
-                self.sites.commit_for_secondary(secondary_id, &mut call).await.map(|result| call.encode_reply(result))?
+            ReceivedCall::Commits(call) => call.encode_reply(self.sites.commit_for_secondary(secondary_id, &call).await?),
+            ReceivedCall::SingleCommit(call) => {
+                call.encode_reply(SingleResult::of(&self.sites.commit_for_secondary(secondary_id, &call.to_commits()?).await?)?)
             }
             ReceivedCall::MissingSites(call) => call.encode_reply(self.sites.secondaries_without(call.wal.map(WalIndex))),
-            ReceivedCall::ReadIndex(call) => call.encode_reply(self.freshness.read_index_for_secondary(offer).await?),
+            ReceivedCall::ReadIndex(call) => call.encode_reply(self.freshness.read_index_for_secondary(&call, offer).await?),
             ReceivedCall::Confirm(call) => {
                 warnings.extend(self.gate.confirm_delegated(&call).await?);
                 call.encode_reply(())

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::access::lease::TaskOwner;
-use crate::pipeline::remote::{PrimaryCall as _, SharedWrites};
+use crate::pipeline::remote::{CommitOutcome, Commits, PrimaryCall as _, ReceivedCall, SharedRow, SharedWrites};
 use coffer_rules::Delegation;
 use coffer_state_machine::{ApplyOutcome, Command, PrimaryState};
 use coffer_types::NamespaceId;
@@ -287,6 +287,7 @@ fn call(path: &str, policies: &[&str]) -> PrimaryWriteRequest {
         namespace: String::new(),
         data: Map::from_iter([("number".to_owned(), json!(5))]),
         policies: policies.iter().map(|name| (*name).to_owned()).collect(),
+        payload: bytes::Bytes::new(),
         display_name: "from afar".to_owned(),
         entity_id: String::new(),
         entity_epoch: None,
@@ -335,11 +336,40 @@ async fn a_primary_commits_nothing_for_a_secondary_with_another_time() {
     for (time_ms, expected) in
         [(Some(now_ms - 299_000), false), (None, false), (Some(now_ms - 301_000), true), (Some(now_ms + 301_000), true)]
     {
-        let commit = SharedWrites { time_ms, ..SharedWrites::default() }.encode();
+        let commit = Commits { time_ms, durability: "async".to_owned(), ..Commits::default() }.encode();
         let response = test.core.pipeline.serve_secondary("b", commit).await;
         let is_refused = response.is_some_and(|response| response.errors.concat().contains("correct the clocks"));
         assert_eq!(is_refused, expected, "{time_ms:?}");
     }
+}
+
+/// Sends concurrent commits with values of these sizes to a primary that reports `outcomes`. Returns the number of commits in each call,
+/// and the result of each commit.
+async fn commit_concurrently(sizes: &[usize], outcomes: Value) -> (Vec<usize>, Vec<Option<CommitOutcome>>) {
+    let test = following().await;
+    let data = Some(Map::from_iter([("outcomes".to_owned(), outcomes)]));
+    *test.upstream.primary.lock() = Some(PrimaryWriteResponse { status: 200, data, ..PrimaryWriteResponse::default() });
+    let commit = async |size: &usize| {
+        let written = vec![SharedRow { path: "a".to_owned(), value: Some(vec![0; *size].into()) }];
+        let reply = test.core.pipeline.sites.commits.send(&SharedWrites { written, ..SharedWrites::default() }, false).await;
+        reply.ok().map(|(outcome, _)| outcome)
+    };
+    let results = futures::future::join_all(sizes.iter().map(commit)).await;
+    let count = |message: &mut PrimaryWriteRequest| match ReceivedCall::decode(message)? {
+        Ok(ReceivedCall::Commits(commits)) => Some(commits.parts.len()),
+        _ => None,
+    };
+    let counts = test.upstream.requests.lock().iter_mut().filter_map(count).collect();
+    (counts, results)
+}
+
+#[tokio::test]
+async fn concurrent_commits_share_a_call_of_bounded_size_and_have_their_own_outcomes() {
+    use CommitOutcome::{Committed, Conflict, Forbidden};
+    let outcomes = json!(["committed", "conflict", "forbidden"]);
+    assert_eq!(commit_concurrently(&[1; 3], outcomes.clone()).await, (vec![3], vec![Some(Committed), Some(Conflict), Some(Forbidden)]));
+    assert_eq!(commit_concurrently(&[1; 2], outcomes).await, (vec![2], vec![None; 2]));
+    assert_eq!(commit_concurrently(&[1, 200_000, 1], json!(["committed"])).await, (vec![1; 3], vec![Some(Committed); 3]));
 }
 
 #[tokio::test]

@@ -91,6 +91,8 @@ pub struct PrimaryWriteRequest {
     pub path: String,
     /// The fields of the request.
     pub data: Map<String, Value>,
+    /// The body of a call that is not JSON.
+    pub payload: Bytes,
     /// Numbers of `data` as the client has written them.
     pub exact_numbers: Option<ExactNumbers>,
     /// Id of the namespace that has the caller's policies; empty for root.
@@ -127,6 +129,7 @@ impl PrimaryWriteRequest {
             operation: request.operation,
             path: request.path.to_string(),
             data: request.data.0.clone(),
+            payload: Bytes::new(),
             exact_numbers: request.exact_numbers.clone(),
             namespace: if caller.namespace.is_root() { String::new() } else { caller.namespace.to_string() },
             policies: caller.policies.clone(),
@@ -184,6 +187,7 @@ impl PrimaryWriteRequest {
             operation: Operation::Update,
             path: path.to_owned(),
             data,
+            payload: Bytes::new(),
             exact_numbers: None,
             namespace: String::new(),
             policies: Vec::new(),

@@ -483,6 +483,7 @@ fn a_write() -> PrimaryWriteRequest {
         path: "secret/data/a".into(),
         data: serde_json::from_str(r#"{"data": {"k": "v"}}"#).unwrap(),
         namespace: String::new(),
+        payload: bytes::Bytes::new(),
         policies: vec!["dev".into()],
         display_name: String::new(),
         entity_id: String::new(),
