@@ -13,9 +13,9 @@ pub enum Listing {
     /// Not in the list.
     #[default]
     None,
-    /// Promotions consult it.
+    /// Promotions consult the site.
     Joining,
-    /// It also confirms writes.
+    /// The site also confirms writes.
     Member,
 }
 

@@ -12,7 +12,7 @@ use coffer_testkit::cluster::{Cluster, Node};
 use coffer_testkit::{wait_for, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
-/// Only so many sites are polled for their role, which would otherwise load the machine.
+/// Number of sites that are polled for their role. Polling all would load the machine.
 const PRIMARIES_MAX: usize = 9;
 
 /// The id of each site is `site` and its index.
@@ -25,7 +25,13 @@ pub struct LargeSet {
 impl LargeSet {
     /// Starts a primary, and clusters that are not yet its secondaries.
     pub fn start(folder: &Path, secondaries: usize, program: &Path) -> Self {
-        let start = |n| Cluster::start_with(folder, &format!("site{n}"), 1, |node| node.program = program.to_owned());
+        let start = |n| {
+            Cluster::start_with(folder, &format!("site{n}"), 1, |node| {
+                node.program = program.to_owned();
+                // A single node needs no heartbeats, which would be most of its idle work.
+                node.lengthen_raft_timeouts();
+            })
+        };
         let sites = Vec::from_iter((0..=secondaries).map(start));
         let token = sites[0].root.clone();
         sites[0].nodes[0].put_ok("sys/mounts/shared", &token, &json!({"type": "kv"}));

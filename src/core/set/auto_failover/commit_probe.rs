@@ -9,7 +9,7 @@ use super::Supervisor;
 use coffer_rules::VoterCheck;
 use coffer_state_machine::{Batch, Command};
 
-/// Interval of checks whether automatic failover is on, and of retries of a commit.
+/// Interval of checks whether this site votes, and of retries of a commit.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 impl Supervisor {
@@ -19,8 +19,7 @@ impl Supervisor {
         let is_overdue = &self.gate.supervision.is_commit_overdue;
         let mut previous = Duration::ZERO;
         loop {
-            let group_timeout = self.gate.policy().config.failover.group.as_ref().map(|group| group.timeout);
-            let Some(group_timeout) = group_timeout else {
+            let Some(group_timeout) = self.timeout_as_voter() else {
                 sleep(RETRY_DELAY).await;
                 continue;
             };
@@ -55,6 +54,12 @@ impl Supervisor {
             let is_unconfirmed = is_late && (has_withdrawn || commit_time < overdue_after) && !self.is_primary();
             sleep(if is_unconfirmed { Duration::ZERO } else { group_timeout / 4 }).await;
         }
+    }
+
+    /// Returns `None` if this site runs no voter, so that its commits don't matter to the group.
+    fn timeout_as_voter(&self) -> Option<Duration> {
+        let policy = self.gate.policy();
+        policy.config.failover.group.as_ref().filter(|group| self.is_needed_in(group).unwrap_or(true)).map(|group| group.timeout)
     }
 
     /// Returns how long a commit may take before this site withdraws. A secondary that is known to be slow stays longer: an election may

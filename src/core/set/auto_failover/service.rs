@@ -156,7 +156,7 @@ impl Supervisor {
     }
 
     /// Reports whether this cluster has to run a voter. During an upgrade, the primary may not name the voters that are leaving.
-    fn is_needed_in(&self, config: &GroupConfig) -> Result<bool, EngineError> {
+    pub(super) fn is_needed_in(&self, config: &GroupConfig) -> Result<bool, EngineError> {
         let is_listed = ClusterIdentity::of(&self.ctx).is_none_or(|identity| config.needs(&identity.id));
         Ok(is_listed || self.is_primary() || !self.ctx.is_upgraded()?)
     }

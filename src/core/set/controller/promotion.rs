@@ -131,8 +131,9 @@ impl Controller {
                 return Ok(SurveyResult { backlogs: vec![Backlog::Stream(WalIndex(handoff.wal))], ..SurveyResult::default() });
             }
             Cause::Election { group, .. } => members.retain(|_, member| !group.misses(&member.site.cluster_id)),
-            Cause::Operator { force: false } => self.check_quorum_site()?,
-            Cause::Operator { force: true } => {}
+            // A filtered site is refused for its filter.
+            Cause::Operator { force: false } if !self.link_status(mandate).is_filtered => self.check_quorum_site()?,
+            Cause::Operator { .. } => {}
         }
         if mandate.fencing() == Fencing::InSyncMembers {
             members.retain(|id, _| in_sync.contains(id));

@@ -40,6 +40,19 @@ fn seven_sites_confirm_and_vote_and_the_operator_can_choose_them() {
     set.check_read("before");
     set.check_write(7, "after");
 
+    put_eventually(
+        set.node(primary),
+        &set.token,
+        &format!("{API}/primary/paths-filter/site7"),
+        &json!({"mode": "deny", "paths": ["shared/"]}),
+    );
+    wait_until("the refusal of a filtered site names its filter", TIMEOUT, || {
+        let promote = set.node(7).put(&format!("{API}/secondary/promote"), &set.token, &json!({}));
+        promote.is_some_and(|(code, body)| {
+            code == 400 && body.to_string().contains("lacks these mounts and namespaces of the primary: shared/")
+        })
+    });
+
     // The lost site retains its place until it is removed.
     put_eventually(set.node(primary), &set.token, &format!("{API}/primary/revoke-secondary"), &json!({"id": "site8", "force": true}));
     assert_eq!(set.wait_for_quorum(7), [0, 1, 2, 3, 4, 5, 6]);

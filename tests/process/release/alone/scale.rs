@@ -43,10 +43,12 @@ fn a_large_set_forms_and_finds_its_next_primary_without_a_storm() {
     println!("idle: {:.0} kB/s", (bytes() - before) / time.as_secs_f64() / 1000.0);
     check_connections(&set, "idle", began);
 
+    // A machine that is too busy may have caused a failover already.
+    let lost = set.wait_for_primary();
     let began = Instant::now();
-    set.sites[0].nodes[0].kill();
+    set.sites[lost].nodes[0].kill();
     let primary = set.wait_for_primary();
-    println!("site{primary} is the primary after {:.1?}", began.elapsed());
+    println!("site{primary} has replaced site{lost} after {:.1?}", began.elapsed());
     set.check_write(secondaries, "after");
     check_connections(&set, "all have a write of the next primary", began);
     set.check_read("before");
