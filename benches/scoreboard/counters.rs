@@ -1,6 +1,7 @@
 //! Resource usage of processes and the disk, from `/proc` and `/sys`. Usage during a test is the difference of two readings.
 
 use std::fs;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 /// Totals since the start of the processes.
@@ -43,12 +44,27 @@ impl Counters {
 /// Clock ticks per second in `/proc/PID/stat`: always 100 for programs.
 const TICKS: f64 = 100.0;
 
-fn cpu_us(pid: u32) -> Option<f64> {
+/// Fields of that file, counted from the one after the program name.
+const PARENT: RangeInclusive<usize> = 1..=1;
+const OWN_TICKS: RangeInclusive<usize> = 11..=12;
+const TICKS_WITH_EXITED_CHILDREN: RangeInclusive<usize> = 11..=14;
+
+fn sum_of_stat(pid: u32, range: RangeInclusive<usize>) -> Option<u64> {
     let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     // The program name in parentheses may contain blanks.
     let fields: Vec<&str> = text.rsplit_once(')')?.1.split_whitespace().collect();
-    let ticks = |field: usize| fields.get(field)?.parse::<f64>().ok();
-    Some((ticks(11)? + ticks(12)?) * 1_000_000.0 / TICKS)
+    fields.get(range)?.iter().map(|field| field.parse::<u64>().ok()).sum()
+}
+
+fn cpu_us(pid: u32) -> Option<f64> {
+    Some(sum_of_stat(pid, OWN_TICKS)? as f64 * 1_000_000.0 / TICKS)
+}
+
+/// Returns the CPU time of a process and its children, also of those that have exited, in microseconds.
+pub fn family_cpu_us(pid: u32) -> f64 {
+    let all = fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    let family = all.filter(|other| *other == pid || sum_of_stat(*other, PARENT) == Some(pid.into()));
+    family.filter_map(|member| sum_of_stat(member, TICKS_WITH_EXITED_CHILDREN)).sum::<u64>() as f64 * 1_000_000.0 / TICKS
 }
 
 fn waited_us(pid: u32) -> Option<f64> {

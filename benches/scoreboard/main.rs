@@ -11,13 +11,14 @@
 //! | [`load`] | the load generator, a separate process |
 //! | [`wan`], [`lag`], [`prompt`] | simulated wide-area network between two clusters; end-to-end replication lag; real-time priority for
 //! both |
-//! | [`probe`], [`counters`], [`machine`] | performance of the machine, resource usage of processes, description of the machine |
+//! | [`probe`], [`counters`], [`cost`], [`machine`] | performance of the machine, resource usage of processes, description of the machine |
 //!
 //! `benches/README.md` describes the method. Not here: limits that CI checks (`tests/`).
 #![allow(missing_docs, reason = "a program, not a library")]
 
 mod args;
 mod cluster;
+mod cost;
 mod counters;
 mod lag;
 mod load;

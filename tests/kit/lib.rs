@@ -168,6 +168,11 @@ impl Running {
         fs::read_to_string(self.folder.path().join("log")).unwrap_or_default()
     }
 
+    /// Returns the id of its process, unless it is stopped.
+    pub fn pid(&self) -> Option<u32> {
+        self.server.as_ref().map(Child::id)
+    }
+
     /// Starts it again where it was; does not wait.
     pub fn resume(&mut self) {
         let log = fs::File::create(self.folder.path().join("log")).unwrap();

@@ -45,11 +45,26 @@ impl Postgres {
 
     /// Starts a durable standby that streams from the server at `port`.
     pub fn start_standby_of(port: u16) -> Self {
+        Self::serve(Self::back_up(port), "fsync=on")
+    }
+
+    /// Starts standbys from one backup. Each further backup would begin a WAL file of 16 MiB, which all standbys store.
+    pub fn start_standbys_of(port: u16) -> impl Iterator<Item = Self> {
+        let backup = Self::back_up(port);
+        std::iter::repeat_with(move || {
+            let folder = folder();
+            let mut copy = command(Path::new("/bin/cp"), folder.path());
+            message(&copy.arg("-Rp").arg(backup.path().join("data")).arg("data").output().unwrap()).unwrap();
+            Self::serve(folder, "fsync=on")
+        })
+    }
+
+    fn back_up(port: u16) -> TempDir {
         let folder = folder();
         let mut backup = command(&require("postgres", Self::find("pg_basebackup")), folder.path());
         backup.args(["-h", "127.0.0.1", "-p", &port.to_string(), "-U", "postgres"]).env("PGPASSWORD", Self::PASSWORD);
         message(&backup.args(["--pgdata=data", "--checkpoint=fast", "--write-recovery-conf"]).output().unwrap()).unwrap();
-        Self::serve(folder, "fsync=on")
+        folder
     }
 
     fn initialize() -> TempDir {
@@ -67,6 +82,7 @@ impl Postgres {
         let start = move |folder: &Path, port: u16| {
             let mut server = command(&postgres, folder);
             server.args(["-h", "127.0.0.1", "-k", "", "-c", setting, "-p", &port.to_string(), "-D", "data"]);
+            server.args(["-c", "max_wal_senders=128"]);
             server
         };
         let running = Running::serve(folder, start, |running| sql_as(&client, running, "postgres", Self::PASSWORD, "SELECT 1").is_ok());

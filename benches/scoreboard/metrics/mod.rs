@@ -19,6 +19,7 @@ mod millions;
 mod namespaces;
 mod operator;
 mod peer_lag;
+mod protected;
 mod recommended;
 mod restart;
 mod shipping;
@@ -54,5 +55,6 @@ pub fn all() -> Vec<Box<dyn Metric>> {
         Box::new(recommended::Recommended),
         Box::new(distant_write::DistantWrite),
         Box::new(steady_sites::SteadySites),
+        Box::new(protected::Protected),
     ]
 }
