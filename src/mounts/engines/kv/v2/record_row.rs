@@ -185,7 +185,7 @@ mod tests {
         Attribution::moved(name.to_owned(), "update".to_owned(), "e".repeat(36), String::new())
     }
 
-    /// Has a value other than the default in each field.
+    /// Returns a record in which no field has its default.
     fn record() -> KeyRecord {
         let version = |created_ms, name| Version { created_ms, created_by: Some(by(name)), ..Version::default() };
         let deleted = Version { deletion_ms: Some(0), deleted: true, destroyed: true, deleted_by: Some(by("bo")), ..version(7, "al") };
