@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -12,6 +12,8 @@ use crate::check::failover::{PAUSE_MAX, REPORT_AGE};
 use crate::core::{PartialFault, Rng};
 
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(250);
+const CLAIM_WAIT: Duration = Duration::from_secs(12);
+const CLAIM_INTERVAL: Duration = Duration::from_millis(250);
 const CLOCK_JUMP_SECONDS: i64 = 7200;
 const BACKLOG_SECRETS: u64 = 24;
 const BACKLOG_SECRET_BYTES: usize = 32 << 10;
@@ -24,7 +26,12 @@ fn draw_clock_jump(rng: &mut Rng) -> PartialFault {
 impl Sites {
     pub async fn lose_ready_primary(self: &Arc<Self>, rng: &mut Rng) -> Option<()> {
         let primary = self.heal().await?;
-        let faults = Vec::from_iter((0..rng.between(1, 2)).filter_map(|_| self.draw_partial_fault(rng)));
+        let faults = if self.script.seed % 100 == 99 {
+            // The primary is replaced, and returns as a candidate that has had its fault for long.
+            vec![(primary, PartialFault::LargePackets)]
+        } else {
+            Vec::from_iter((0..rng.between(1, 2)).filter_map(|_| self.draw_partial_fault(rng)))
+        };
         for (site, fault) in &faults {
             self.testbed.trace(format_args!("site {site} has {fault:?}"));
             self.set_intact(*site, false);
@@ -36,7 +43,17 @@ impl Sites {
             self.ledger().backlog_bytes += BACKLOG_SECRET_BYTES as u64;
             backlog.spawn(async move { sites.post(primary, &format!("register/data/backlog-{number}"), body).await });
         }
-        sleep(REPORT_AGE + Duration::from_millis(rng.below(10_000))).await;
+        sleep(REPORT_AGE).await;
+        // Reports are most likely outdated at these two points: now, and when the set becomes ready again.
+        let delay = Duration::from_millis(rng.below(20_000).saturating_sub(10_000));
+        if self.find_claim().await.is_some() {
+            sleep(delay).await;
+        } else {
+            let began = self.now();
+            while self.now() < began + CLAIM_WAIT && self.find_claim().await.is_none() {
+                sleep(CLAIM_INTERVAL).await;
+            }
+        }
         let result = self.check_claim(&faults).await;
         for (site, fault) in faults {
             self.testbed.set_partial_fault(site, fault, false);
@@ -74,22 +91,27 @@ impl Sites {
         Some((site, *rng.choose(&faults)))
     }
 
-    /// Returns `None` if no site reports `ready`.
-    async fn check_claim(self: &Arc<Self>, faults: &[(usize, PartialFault)]) -> Option<()> {
+    /// Returns the first site that reports `ready`, with its report.
+    async fn find_claim(&self) -> Option<(usize, Value)> {
         for site in self.all() {
             let claim = self.group_status(site).await;
             if claim["ready"] == true {
-                let lost = self.primary()?;
-                self.stop(lost).await;
-                if timeout(PAUSE_MAX, self.write_until_accepted(lost)).await.is_err() {
-                    let example =
-                        format!("site {site} reported {claim} with {faults:?}, and site {lost} was lost: {}", self.statuses().await);
-                    self.violate("7: a set that is ready survives the loss of its primary", example);
-                }
-                return Some(());
+                return Some((site, claim));
             }
         }
         None
+    }
+
+    /// Returns `None` if no site reports `ready`.
+    async fn check_claim(self: &Arc<Self>, faults: &[(usize, PartialFault)]) -> Option<()> {
+        let (site, claim) = self.find_claim().await?;
+        let lost = self.primary()?;
+        self.stop(lost).await;
+        if timeout(PAUSE_MAX, self.write_until_accepted(lost)).await.is_err() {
+            let example = format!("site {site} reported {claim} with {faults:?}, and site {lost} was lost: {}", self.statuses().await);
+            self.violate("7: a set that is ready survives the loss of its primary", example);
+        }
+        Some(())
     }
 
     /// Attempts overlap, so that one that hangs delays no other.

@@ -196,6 +196,7 @@ impl Detector {
             commit_time: in_steps(self.measured.commit_time),
             round_trip: in_steps(round_trip),
             unreached: silent.chain(&self.measured.unreached).cloned().collect(),
+            packets_to: self.measured.packets_to.clone(),
             other_clocks: &self.other_clocks & &self.voters,
             catch_up: self.measured.catch_up.clone(),
             pending: self.measured.pending.clone(),

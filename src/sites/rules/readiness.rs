@@ -53,6 +53,8 @@ pub struct Measurements {
     pub round_trip: Duration,
     /// The voters that its calls don't reach, or that its full packets don't.
     pub unreached: BTreeSet<VoterId>,
+    /// The candidates to which it has sent full packets, if it reports them. `unreached` says nothing of the packets to others.
+    pub packets_to: Option<BTreeSet<VoterId>>,
     /// The voters whose wall clocks differ from its own.
     pub other_clocks: BTreeSet<VoterId>,
     /// Of the primary: the time that each secondary that is behind needs to catch up.
@@ -120,7 +122,7 @@ pub enum NotReady {
     TooDistant(String, Duration),
     #[error("the primary does not respond")]
     PrimaryAway,
-    #[error("{0} has just started or changed its role, and is still measuring")]
+    #[error("{0} is still measuring, because a site has just started or changed its role")]
     Measuring(String),
     #[error("writes would pause for more than {}s, because {cause}", limit.as_secs())]
     TooSlow { limit: Duration, cause: Delay },
@@ -160,8 +162,8 @@ impl Outlook {
         let pause = delays.iter().fold(self.timeout, |sum, (time, _)| sum.saturating_add(*time));
         match delays.into_iter().max_by_key(|(time, _)| *time) {
             Some((_, cause)) if pause > limit => Err(NotReady::TooSlow { limit, cause }),
-            _ => match self.reports.values().find(|report| !report.measurements.pending.is_empty()) {
-                Some(report) => Err(NotReady::Measuring(report.name.clone())),
+            _ => match self.reports.iter().find(|(id, report)| !report.measurements.pending.is_empty() || self.lacks_packets(id, report)) {
+                Some((_, report)) => Err(NotReady::Measuring(report.name.clone())),
                 None => Ok(pause),
             },
         }
@@ -177,6 +179,12 @@ impl Outlook {
             others.any(|(other, _)| reaches(one, other) == Some(true) && reaches(other, one) != Some(false))
         };
         candidates.keys().all(|id| !self.catch_up(id).is_zero()) && candidates.iter().any(has_partner)
+    }
+
+    /// Reports whether the candidate `id` has yet to send a full packet to another one: either of them has just become a candidate.
+    fn lacks_packets(&self, id: &VoterId, report: &VoterReport) -> bool {
+        let lacks_one = |sent: &BTreeSet<VoterId>| self.succession.iter().any(|other| other != id && !sent.contains(other));
+        self.succession.contains(id) && report.measurements.packets_to.as_ref().is_some_and(lacks_one)
     }
 
     fn delays(&self, level: Durability) -> Result<Delays, NotReady> {
@@ -373,7 +381,7 @@ mod tests {
     fn a_check_without_a_result_is_no_evidence() {
         for (id, pending) in THREE.iter().flat_map(|id| VoterCheck::ALL.map(|pending| (id, pending))) {
             let start = |outlook: &mut Outlook| report(outlook, id).measurements.pending.extend([pending]);
-            check(THREE, SyncStrict, start, Err(&format!("{id} has just started")));
+            check(THREE, SyncStrict, start, Err(&format!("{id} is still measuring")));
         }
     }
 
@@ -385,6 +393,19 @@ mod tests {
             check(FIVE, SyncStrict, block, Err(&format!("{from} can't call {to}")));
         }
         check(THREE, SyncStrict, |outlook| report(outlook, "t").measurements.unreached.extend(["p".to_owned()]), Ok(5000));
+    }
+
+    #[test]
+    fn a_new_candidate_counts_once_full_packets_have_passed_in_both_directions() {
+        let sent = |from, to: &'static [&str]| {
+            move |outlook: &mut Outlook| {
+                report(outlook, from).measurements.packets_to = Some(to.iter().map(|id| (*id).to_owned()).collect())
+            }
+        };
+        check(THREE, SyncStrict, sent("t", &[]), Err("t is still measuring"));
+        check(FIVE, SyncStrict, sent("s", &["t", "u"]), Err("s is still measuring"));
+        check(THREE, SyncStrict, sent("t", &["s"]), Ok(5000));
+        check(THREE, SyncStrict, sent("p", &[]), Ok(5000));
     }
 
     #[test]

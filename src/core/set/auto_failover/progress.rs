@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Supervisor;
 use super::tracker::confirming_secondaries;
@@ -18,6 +18,9 @@ use coffer_types::WalIndex;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval at which candidates send each other a full packet.
 const PACKET_INTERVAL: Duration = Duration::from_secs(2);
+/// A candidate's packet that takes longer counts as lost. The transport gives up later the farther a site is, and until then the set would
+/// be ready by the result of the previous packet.
+const PACKET_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// For each secondary that confirms writes: the end of its log at the primary, and its last acknowledgement in this generation.
 type Acknowledgements = BTreeMap<VoterId, (WalIndex, Option<WalIndex>)>;
@@ -62,20 +65,24 @@ impl Supervisor {
     /// Reports the candidates that get no full packet from this one. A primary sends them too: on a saturated line, opening the connection
     /// would take so long that it would look blocked. Runs until it is dropped.
     pub(super) async fn probe_full_packets(&self) {
-        let mut tick = tokio::time::interval(PACKET_INTERVAL);
-        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let (mut previous, mut next_round) = (Candidates::new(), Instant::now());
         loop {
-            tick.tick().await;
-            let Some(group) = self.gate.group().filter(|group| group.has_quorum()) else {
-                tick.reset_after(SAMPLE_INTERVAL);
-                continue;
-            };
-            let candidates = group.state().candidates;
-            let is_sender = self.is_primary() || candidates.contains_key(group.id());
-            let others = candidates.into_iter().filter(|(id, _)| is_sender && id != group.id() && group.reaches(id)).collect();
-            let unreached = self.send_full_packets(&others).await.into_iter().filter(|(_, has_arrived)| !has_arrived);
-            group.update_measurements(|measurements| measurements.unreached = unreached.map(|(id, _)| id).collect());
-            group.set_checked(VoterCheck::FullPackets, true);
+            if let Some(group) = self.gate.group().filter(|group| group.has_quorum()) {
+                let mut others = group.state().candidates;
+                let is_sender = self.is_primary() || others.contains_key(group.id());
+                others.retain(|id, _| is_sender && id != group.id() && group.reaches(id));
+                if others != previous || Instant::now() >= next_round {
+                    next_round = Instant::now() + PACKET_INTERVAL;
+                    let unreached = self.send_full_packets(&others).await.into_iter().filter(|(_, has_arrived)| !has_arrived);
+                    group.update_measurements(|measurements| {
+                        measurements.unreached = unreached.map(|(id, _)| id).collect();
+                        measurements.packets_to = Some(others.keys().cloned().collect());
+                    });
+                    group.set_checked(VoterCheck::FullPackets, true);
+                    previous = others;
+                }
+            }
+            sleep(SAMPLE_INTERVAL).await;
         }
     }
 
@@ -112,14 +119,16 @@ impl Supervisor {
 
     /// Returns for each of `candidates` whether its packet has arrived. A rejection has arrived too.
     async fn send_full_packets(&self, candidates: &Candidates) -> Vec<(VoterId, bool)> {
+        // A primary's packets queue behind its records.
+        let limit = if self.is_primary() { Duration::MAX } else { PACKET_TIME_MAX };
         let mut calls = Vec::new();
         for controller in self.controllers().into_iter().filter(|_| !candidates.is_empty()) {
             let members = controller.site.directory().map(|directory| directory.members.clone()).unwrap_or_default();
             let sites = members.into_values().map(|member| member.site);
             for site in sites.filter(|site| candidates.get(&site.cluster_id) == Some(&controller.site.kind())) {
                 calls.push(async move {
-                    let result = controller.peers.call(&site, SendFullPacket).await;
-                    (site.cluster_id, !matches!(result, Err(CallError::NotSent(_) | CallError::Unknown(_))))
+                    let result = timeout(limit, controller.peers.call(&site, SendFullPacket)).await;
+                    (site.cluster_id, !matches!(result, Err(_) | Ok(Err(CallError::NotSent(_) | CallError::Unknown(_)))))
                 });
             }
         }
