@@ -46,6 +46,8 @@ step "a DR failover and back" simulate SEEDS=600021..600021 ARGS=--operators
 step "accidents and their undo" simulate SEEDS=800000..800003 ARGS=--operators
 step "partial faults" simulate SEEDS=2000000..2000001 ARGS=--operators
 step "a broken link between two of four survivors" simulate SEEDS=2000031..2000031 ARGS=--operators
+step "a replaced primary whose large packets are lost" simulate SEEDS=2000599..2000599 ARGS=--operators
+step "a DR promotion with megabytes of diverged writes" simulate SEEDS=2000099..2000099 ARGS=--operators
 step "a successor whose disk is slower than a vote may be" simulate SEEDS=2000188..2000188 ARGS=--operators
 step "clock jumps and late duplicates" simulate SEEDS=3000001..3000001 ARGS=--operators
 step "a wrong clock at a site that doesn't vote" simulate SEEDS=3000016..3000016 ARGS=--operators

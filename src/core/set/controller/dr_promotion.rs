@@ -1,5 +1,7 @@
 //! Role changes of a DR secondary: promotion takes over the rows that describe the role of the copied cluster.
 
+use std::cmp::Reverse;
+
 use super::Controller;
 use super::role_change::{RoleChange, RoleChanged};
 use crate::base::cluster_identity::ClusterIdentity;
@@ -10,6 +12,7 @@ use coffer_crypto::cert::ClusterCa;
 use coffer_rules::{Mandate, RoleEvent, transition};
 use coffer_sdk::EngineError;
 use coffer_state_machine::{ReplicationRole, WalLog, copied_role, encode_role};
+use coffer_types::limits::BATCH_BYTES_MAX;
 use coffer_types::{RowKey, Scope};
 
 /// Reports whether a promoted cluster takes over the row: the membership in performance replication, diverged writes, and schedules
@@ -37,6 +40,25 @@ impl Controller {
     pub(super) fn suspend_performance_role(change: &mut RoleChange<'_>) {
         change.txn.put_raw(copied_role(), encode_role(&change.txn.reader().role()).into());
         change.performance_role = Some(ReplicationRole::Alone);
+    }
+
+    /// Takes over the copied diverged writes in entries of their own, if they might not fit into that of the promotion. This cluster keeps
+    /// them if the promotion then fails.
+    pub(super) async fn inherit_diverged_writes(&self) -> Result<(), EngineError> {
+        let mut rows = self.site.copied_rows()?;
+        rows.retain(|(key, _)| keys::diverged().contains(key));
+        // A row is written under one key, and deleted under another.
+        if rows.iter().map(|(key, value)| 2 * key.path.len() + value.len()).sum::<usize>() <= BATCH_BYTES_MAX / 2 {
+            return Ok(());
+        }
+        // So a row of more than half an entry has its own.
+        rows.sort_by_key(|(_, value)| Reverse(value.len()));
+        let moved = self.ctx.write_each(&rows, |txn, (key, value)| {
+            txn.put_raw(key.clone(), value.clone());
+            txn.delete(keys::copied(key));
+            Ok(())
+        });
+        Ok(moved.await?)
     }
 
     /// Completes the promotion of a DR secondary: it gets the role that the copied cluster has in performance replication.

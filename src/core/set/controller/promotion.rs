@@ -76,6 +76,9 @@ impl Controller {
         let generation = reserve_generation(cause, plan.generation).await?;
         let fence = self.fence_sites(mandate, generation, &surveyed.survey).await?;
         self.catch_up(&fence.surveyed.backlogs, mandate).await?;
+        if self.site.is_dr() {
+            self.inherit_diverged_writes().await?;
+        }
 
         let status = self.link_status(mandate);
         let mut warnings = Vec::new();
