@@ -2,33 +2,24 @@
 //!
 //! Not here: their protocols (`engines`, `auth`), connections between nodes and clusters (`cluster`).
 
-use std::error::Error as _;
-use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use http::Uri;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::client::legacy::connect::dns::Name;
-use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::version::{TLS12, TLS13};
-use rustls_pki_types::ServerName;
-use tokio::net::{TcpStream, UdpSocket, lookup_host};
-use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
-use tower::{ServiceExt as _, service_fn};
+use tokio::net::UdpSocket;
 
 use super::http_client::HttpClients;
 use super::join_client::trusted_by_system;
+use coffer_outbound::{connect, handshake, resolve};
 use coffer_sdk::external::{ConnectionStream, Connector, ExternalError, HttpRequest, HttpResponse, TlsTrust, TlsVersions};
 use coffer_tls::{self as tls, ClientIdentity, TrustedServers};
 use coffer_types::pem;
 
 /// Timeout for connecting, and for the TLS handshake.
-const CONNECT_MAX: Duration = Duration::from_secs(5);
+pub(super) const CONNECT_MAX: Duration = Duration::from_secs(5);
 
 /// Connector that uses this system's network.
 #[derive(Default)]
@@ -39,9 +30,7 @@ pub struct Network {
 #[async_trait]
 impl Connector for Network {
     async fn connect(&self, host: &str, port: u16) -> Result<Box<dyn ConnectionStream>, ExternalError> {
-        let failed = |error: &dyn std::fmt::Display| ExternalError::new(format!("{host}:{port}: {error}"));
-        let addresses = self.resolve(host).await?.into_iter().map(|address| SocketAddr::new(address, port));
-        Ok(Box::new(dial(addresses.collect(), CONNECT_MAX).await.map_err(|error| failed(&error))?))
+        Ok(Box::new(connect(host, port, CONNECT_MAX).await.map_err(ExternalError::new)?))
     }
 
     async fn connect_udp(&self, host: &str, port: u16) -> Result<UdpSocket, ExternalError> {
@@ -64,16 +53,14 @@ impl Connector for Network {
         trust: &TlsTrust,
     ) -> Result<Box<dyn ConnectionStream>, ExternalError> {
         let config = config(trust).map_err(|error| tls_error(host, &error))?;
-        handshake(stream, host, &trust.name, Arc::new(config)).await
+        Ok(Box::new(handshake(stream, host, &trust.name, Arc::new(config), CONNECT_MAX).await.map_err(ExternalError::new)?))
     }
 
     async fn shown_certificate(&self, stream: Box<dyn ConnectionStream>, host: &str, protocol: &str) -> Result<Vec<u8>, ExternalError> {
         let failed = |error: &dyn std::fmt::Display| tls_error(host, error);
-        let name = ServerName::try_from(host.to_owned()).map_err(|error| failed(&error))?;
         let mut config = config(&TlsTrust { insecure_skip_verify: true, ..TlsTrust::default() }).map_err(|error| failed(&error))?;
         config.alpn_protocols = vec![protocol.as_bytes().to_vec()];
-        let secured = timeout(CONNECT_MAX, TlsConnector::from(Arc::new(config)).connect(name, stream)).await;
-        let secured = secured.map_err(|_| failed(&"handshake timed out"))?.map_err(|error| failed(&error))?;
+        let secured = handshake(stream, host, "", Arc::new(config), CONNECT_MAX).await.map_err(ExternalError::new)?;
         let (_, session) = secured.get_ref();
         match session.peer_certificates() {
             _ if session.alpn_protocol() != Some(protocol.as_bytes()) => Err(failed(&format!("the server does not support {protocol}"))),
@@ -83,10 +70,7 @@ impl Connector for Network {
     }
 
     async fn resolve(&self, host: &str) -> Result<Vec<IpAddr>, ExternalError> {
-        let failed = |error: &dyn std::fmt::Display| ExternalError::new(format!("{host}: {error}"));
-        let addresses = timeout(CONNECT_MAX, lookup_host((host, 0))).await;
-        let addresses = addresses.map_err(|_| failed(&"name resolution timed out"))?.map_err(|error| failed(&error))?;
-        Ok(addresses.map(|addresses| addresses.ip()).collect())
+        resolve(host, CONNECT_MAX).await.map_err(ExternalError::new)
     }
 
     fn name_servers(&self) -> Vec<SocketAddr> {
@@ -94,37 +78,8 @@ impl Connector for Network {
     }
 }
 
-/// Connects to the first of `addresses` that responds. They share `limit`, and IPv4 doesn't wait for IPv6 (RFC 8305).
-async fn dial(addresses: Vec<SocketAddr>, limit: Duration) -> Result<TcpStream, String> {
-    let resolver = service_fn(move |_: Name| std::future::ready(Ok::<_, io::Error>(addresses.clone().into_iter())));
-    let mut connector = HttpConnector::new_with_resolver(resolver);
-    connector.set_connect_timeout(Some(limit));
-    connector.set_nodelay(true);
-    // A URL without a port keeps those of the addresses.
-    connector.oneshot(Uri::from_static("http://resolved")).await.map(TokioIo::into_inner).map_err(|error| {
-        match error.source().and_then(|cause| cause.downcast_ref::<io::Error>()) {
-            Some(cause) if cause.kind() == io::ErrorKind::TimedOut => "connection timed out".to_owned(),
-            Some(cause) => cause.to_string(),
-            None => error.to_string(),
-        }
-    })
-}
-
 pub(super) fn tls_error(host: &str, error: &dyn std::fmt::Display) -> ExternalError {
     ExternalError::new(format!("TLS to {host}: {error}"))
-}
-
-/// Starts TLS with a server that has a certificate for `name`, or for `host` if that is empty.
-pub(super) async fn handshake(
-    stream: Box<dyn ConnectionStream>,
-    host: &str,
-    name: &str,
-    config: Arc<ClientConfig>,
-) -> Result<Box<dyn ConnectionStream>, ExternalError> {
-    let failed = |error: &dyn std::fmt::Display| tls_error(host, error);
-    let name = ServerName::try_from(if name.is_empty() { host } else { name }.to_owned()).map_err(|error| failed(&error))?;
-    let secured = timeout(CONNECT_MAX, TlsConnector::from(config).connect(name, stream)).await;
-    Ok(Box::new(secured.map_err(|_| failed(&"handshake timed out"))?.map_err(|error| failed(&error))?))
 }
 
 /// Returns the name servers in the text of `resolv.conf`.
@@ -282,19 +237,5 @@ mod tests {
         let port = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port();
         let refused = Network::default().connect("127.0.0.1", port).await.err().unwrap();
         assert!(refused.0.starts_with(&format!("127.0.0.1:{port}: ")), "{refused}");
-    }
-
-    #[tokio::test]
-    async fn the_second_address_is_tried_if_the_first_drops_packets() {
-        // A listener whose queue is full ignores further connections.
-        let socket = tokio::net::TcpSocket::new_v4().unwrap();
-        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        let full = socket.listen(0).unwrap();
-        let silent = full.local_addr().unwrap();
-        let _queued = TcpStream::connect(silent).await.unwrap();
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let working = listener.local_addr().unwrap();
-        assert_eq!(dial(vec![silent], Duration::from_millis(200)).await.unwrap_err(), "connection timed out");
-        assert_eq!(dial(vec![silent, working], Duration::from_secs(2)).await.unwrap().peer_addr().unwrap(), working);
     }
 }

@@ -1,30 +1,18 @@
 //! HTTP clients for external servers, each with a pool of connections. Requests share a client only if they have the same TLS settings.
 
 use std::collections::HashMap;
-use std::error::Error;
-use std::io;
-use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
-use http::{Uri, header};
+use http::Uri;
 use http_body_util::Full;
-use hyper::rt::{Read, ReadBufCursor, Write};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::{Connected, Connection};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
-use rustls::ClientConfig;
 use tokio::time::Instant;
 
-use super::connector::{Network, config, handshake, tls_error};
-use super::http_proxy::HttpProxy;
-use coffer_sdk::external::{
-    ConnectionStream, Connector as _, ExternalError, HttpRequest, HttpResponse, TlsTrust, host_and_port, request_error,
-};
+use super::connector::{CONNECT_MAX, config, tls_error};
+use coffer_outbound::{ClientSettings, HttpProxy, Route, SendError};
+use coffer_sdk::external::{ExternalError, HttpRequest, HttpResponse, TlsTrust, host_and_port, request_error};
 use coffer_types::http_proxy::proxy_for;
 
 /// Shorter than the idle timeouts of common load balancers.
@@ -34,42 +22,58 @@ const IDLE_PER_HOST_MAX: usize = 16;
 const CLIENT_LIFETIME: Duration = Duration::from_secs(300);
 const CLIENTS_MAX: usize = 256;
 
-type HttpClient = Client<Dialer, Full<Bytes>>;
+type HttpClient = coffer_outbound::HttpClient<Full<Bytes>>;
 
-/// Clients with their creation times, by the hash of their TLS settings.
+/// What the requests of one client have in common.
+#[derive(PartialEq, Eq, Hash)]
+struct ClientKey {
+    trust: blake3::Hash,
+    is_https: bool,
+    /// Name and value of the variable.
+    proxy: Option<(&'static str, String)>,
+}
+
+/// Clients with their creation times.
 #[derive(Default)]
-pub(super) struct HttpClients(Mutex<HashMap<blake3::Hash, (Instant, HttpClient)>>);
+pub(super) struct HttpClients(Mutex<HashMap<ClientKey, (Instant, HttpClient)>>);
 
 impl HttpClients {
-    pub(super) async fn send(&self, mut request: HttpRequest, trust: &TlsTrust) -> Result<HttpResponse, ExternalError> {
+    pub(super) async fn send(&self, request: HttpRequest, trust: &TlsTrust) -> Result<HttpResponse, ExternalError> {
         let url = request.uri().clone();
-        if let Some(credentials) = proxy(&url)?.filter(|_| !is_https(&url)).and_then(|proxy| proxy.credentials) {
-            request.headers_mut().insert(header::PROXY_AUTHORIZATION, credentials);
-        }
-        self.client(trust).request(request).await.map_err(|error| {
-            let cause = error.source().unwrap_or(&error);
-            cause.downcast_ref::<ExternalError>().cloned().unwrap_or_else(|| request_error(&url, &cause))
+        self.client(&url, trust)?.send(request).await.map_err(|error| match error {
+            SendError::Dial(error) => ExternalError::new(error),
+            SendError::Broken(reason) => request_error(&url, &reason),
         })
     }
 
-    fn client(&self, trust: &TlsTrust) -> HttpClient {
-        let key = hash(trust);
+    fn client(&self, url: &Uri, trust: &TlsTrust) -> Result<HttpClient, ExternalError> {
+        let proxy = proxy_for(url, &|name| std::env::var(name).ok());
+        let key = ClientKey { trust: hash(trust), is_https: url.scheme_str() == Some("https"), proxy };
         let mut clients = self.0.lock();
         clients.retain(|_, (created, _)| created.elapsed() < CLIENT_LIFETIME);
         if let Some((_, client)) = clients.get(&key) {
-            return client.clone();
+            return Ok(client.clone());
         }
-        let dialer = Dialer { trust: Arc::new(trust.clone()), config: Arc::default() };
-        let client = Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .pool_max_idle_per_host(IDLE_PER_HOST_MAX)
-            .build(dialer);
+        let client = HttpClient::new(settings(&key, url, trust)?);
         if clients.len() < CLIENTS_MAX {
             clients.insert(key, (Instant::now(), client.clone()));
         }
-        client
+        Ok(client)
     }
+}
+
+fn settings(key: &ClientKey, url: &Uri, trust: &TlsTrust) -> Result<ClientSettings, ExternalError> {
+    let proxy = key.proxy.as_ref().map(|(variable, value)| HttpProxy::parse(variable, value, || config(&TlsTrust::default())));
+    // A system without authorities can still call servers without TLS.
+    let tls = key.is_https.then(|| config(trust)).transpose().map_err(|error| tls_error(&host_and_port(url).0, &error))?;
+    Ok(ClientSettings {
+        route: proxy.transpose().map_err(ExternalError)?.map_or(Route::Direct, Route::Proxy),
+        tls: tls.map(Arc::new),
+        server_name: trust.name.clone(),
+        connect_timeout: CONNECT_MAX,
+        idle_timeout: IDLE_TIMEOUT,
+        idle_max: IDLE_PER_HOST_MAX,
+    })
 }
 
 fn hash(trust: &TlsTrust) -> blake3::Hash {
@@ -82,91 +86,6 @@ fn hash(trust: &TlsTrust) -> blake3::Hash {
     hasher.update(&[u8::from(*insecure_skip_verify), *versions as u8]).finalize()
 }
 
-fn is_https(url: &Uri) -> bool {
-    url.scheme_str() == Some("https")
-}
-
-fn proxy(url: &Uri) -> Result<Option<HttpProxy>, ExternalError> {
-    proxy_for(url, &|name| std::env::var(name).ok()).map(|(variable, proxy)| HttpProxy::parse(variable, &proxy)).transpose()
-}
-
-/// Opens the connections of one client.
-#[derive(Clone)]
-struct Dialer {
-    trust: Arc<TlsTrust>,
-    /// Built for the first connection with TLS, because a system may have no authorities.
-    config: Arc<OnceLock<Arc<ClientConfig>>>,
-}
-
-impl Dialer {
-    async fn dial(self, url: Uri) -> Result<PooledStream, ExternalError> {
-        let (network, (host, port)) = (Network::default(), host_and_port(&url));
-        let (stream, has_proxy) = match proxy(&url)? {
-            Some(proxy) => (proxy.connect(&network, &url).await?, true),
-            None => (network.connect(&host, port).await?, false),
-        };
-        if !is_https(&url) {
-            return Ok(PooledStream { io: TokioIo::new(stream), is_forwarded: has_proxy });
-        }
-        let config = self.tls_config().map_err(|error| tls_error(&host, &error))?;
-        Ok(PooledStream { io: TokioIo::new(handshake(stream, &host, &self.trust.name, config).await?), is_forwarded: false })
-    }
-
-    fn tls_config(&self) -> Result<Arc<ClientConfig>, String> {
-        if let Some(config) = self.config.get() {
-            return Ok(config.clone());
-        }
-        let built = Arc::new(config(&self.trust)?);
-        Ok(self.config.get_or_init(|| built).clone())
-    }
-}
-
-impl tower::Service<Uri> for Dialer {
-    type Response = PooledStream;
-    type Error = ExternalError;
-    type Future = BoxFuture<'static, Result<PooledStream, ExternalError>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), ExternalError>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, url: Uri) -> Self::Future {
-        Box::pin(self.clone().dial(url))
-    }
-}
-
-struct PooledStream {
-    io: TokioIo<Box<dyn ConnectionStream>>,
-    /// Whether a proxy receives the requests, which then name their complete URLs.
-    is_forwarded: bool,
-}
-
-impl Connection for PooledStream {
-    fn connected(&self) -> Connected {
-        Connected::new().proxy(self.is_forwarded)
-    }
-}
-
-impl Read for PooledStream {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: ReadBufCursor<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_read(cx, buf)
-    }
-}
-
-impl Write for PooledStream {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write(cx, buf)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_shutdown(cx)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::convert::Infallible;
@@ -174,9 +93,11 @@ mod tests {
 
     use hyper::server::conn::http1;
     use hyper::service::service_fn;
+    use hyper_util::rt::TokioIo;
     use tokio::net::TcpListener;
 
     use super::*;
+    use crate::server::connector::Network;
     use coffer_sdk::external::{ExternalRequest, call_once};
 
     /// Starts a server that responds with the address of its client.

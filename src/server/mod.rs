@@ -22,7 +22,6 @@ mod gauges;
 mod hardening;
 mod hsm;
 mod http_client;
-mod http_proxy;
 mod join_client;
 mod kubernetes_api;
 mod memory;

@@ -78,12 +78,12 @@ impl Proxy {
     pub async fn send(&self, request: SiteRequest) -> Option<ProxiedResponse> {
         let key = u128::from(self.keys.lock().expect("no holder of this lock panics").number());
         let (mut attempts, began) = (Attempts::new(self, request, key.to_be_bytes()), Instant::now());
-        while let Some((site, request)) = attempts.next_attempt(self, began.elapsed()) {
+        while let Some((site, request)) = attempts.next_attempt(self, began.elapsed()).await {
             let outcome = self.attempt(&mut attempts, site, request).await;
-            if attempts.needs_probe(&outcome) && self.health(site) == Health::Ready {
+            if attempts.needs_probe(&outcome) && self.health(site).await == Health::Ready {
                 self.probe(site).await;
             }
-            match attempts.record(self, site, outcome, began.elapsed()) {
+            match attempts.record(self, site, outcome, began.elapsed()).await {
                 ControlFlow::Break(outcome) => return outcome.ok(),
                 ControlFlow::Continue(pause) => sleep(pause).await,
             }
@@ -98,7 +98,7 @@ impl Proxy {
         let response = loop {
             match timeout(POLL_INTERVAL, &mut sending).await {
                 Ok(response) => break response,
-                Err(_) if attempts.is_worth_waiting(self, site) => {}
+                Err(_) if attempts.is_worth_waiting(self, site).await => {}
                 Err(_) => break None,
             }
         };
@@ -117,7 +117,7 @@ impl SiteView for Proxy {
         &self.addresses[site]
     }
 
-    fn health(&self, site: usize) -> Health {
+    async fn health(&self, site: usize) -> Health {
         self.reports()[site].health
     }
 
@@ -125,7 +125,7 @@ impl SiteView for Proxy {
         self.reports()[site].clone()
     }
 
-    fn is_foreign(&self, _: usize) -> bool {
+    async fn is_foreign(&self, _: usize) -> bool {
         false
     }
 

@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::failure::Failure;
 use super::{route, socket};
+use coffer_outbound::{DialError, Route, SendError};
 
 const DIAL_FAILED: &str = "dial tcp";
 
@@ -76,12 +77,7 @@ impl From<CallError> for Failure {
 }
 
 /// Creates the error for a connection problem, with the texts of Go's client for common ones.
-pub fn unreachable(method: &str, url: &str, error: &ureq::Error) -> CallError {
-    unreachable_through(None, method, url, error)
-}
-
-/// Like [`unreachable()`], for a connection that may lead to a proxy.
-pub fn unreachable_through(proxy: Option<&ureq::Proxy>, method: &str, url: &str, error: &ureq::Error) -> CallError {
+pub fn unreachable(route: &Route, method: &str, url: &str, error: &SendError) -> CallError {
     let verb = match method {
         "GET" => "Get",
         "PUT" => "Put",
@@ -90,43 +86,43 @@ pub fn unreachable_through(proxy: Option<&ureq::Proxy>, method: &str, url: &str,
         "DELETE" => "Delete",
         other => other,
     };
-    let host = route::host_and_port(url);
-    let (dial_failed, dialed) = match proxy {
-        Some(proxy) => (format!("proxyconnect tcp: {DIAL_FAILED}"), format!("{}:{}", proxy.host(), proxy.port())),
-        None => (DIAL_FAILED.to_owned(), host.clone()),
+    let dial_failed = match route {
+        Route::Direct => DIAL_FAILED.to_owned(),
+        Route::Proxy(_) => format!("proxyconnect tcp: {DIAL_FAILED}"),
+        Route::Socket(_) => socket::DIAL_FAILED.to_owned(),
     };
     let reason = match error {
-        ureq::Error::Io(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
-            format!("{dial_failed} {dialed}: connect: connection refused")
+        SendError::Dial(DialError::Connect { address, kind: std::io::ErrorKind::ConnectionRefused, .. }) => {
+            format!("{dial_failed} {address}: connect: connection refused")
         }
-        ureq::Error::Io(error) if error.to_string().starts_with(socket::DIAL_FAILED) => error.to_string(),
-        ureq::Error::HostNotFound => {
-            format!("{dial_failed}: lookup {}: no such host", dialed.rsplit_once(':').map_or(dialed.as_str(), |(name, _)| name))
+        SendError::Dial(DialError::Connect { address, reason, .. }) => format!("{dial_failed} {address}: connect: {reason}"),
+        SendError::Dial(DialError::Lookup { host, .. }) => format!("{dial_failed}: lookup {host}: no such host"),
+        SendError::Dial(DialError::Tls { reason, .. }) | SendError::Broken(reason) => {
+            explain_tls(reason, url).unwrap_or_else(|| error.to_string())
         }
-        ureq::Error::Timeout(_) => "context deadline exceeded (the request may still be running at the server)".to_owned(),
-        ureq::Error::Rustls(rustls::Error::InvalidMessage(_)) | ureq::Error::Rustls(rustls::Error::InappropriateMessage { .. }) => {
-            let plain = format!("http://{host}");
-            format!(
-                "http: server gave HTTP response to HTTPS client\n\nThe server speaks plain HTTP. If that is intended:\n\n    export VAULT_ADDR='{plain}'"
-            )
-        }
-        ureq::Error::Rustls(rustls::Error::InvalidCertificate(reason)) => unverified(&reason.to_string()),
-        ureq::Error::Io(error) if error.to_string().contains("invalid peer certificate") => unverified(&error.to_string()),
-        ureq::Error::Io(error) if url.starts_with("https://") && error.to_string().contains("InvalidContentType") => {
-            format!(
-                "http: server gave HTTP response to HTTPS client\n\nThe server speaks plain HTTP. If that is intended:\n\n    export VAULT_ADDR='http://{host}'"
-            )
-        }
-        ureq::Error::Io(error) if error.to_string().contains("alert: CertificateRequired") => {
-            "remote error: tls: certificate required\n\nThe server requires a client certificate: set VAULT_CLIENT_CERT and VAULT_CLIENT_KEY."
-                .to_owned()
-        }
-        ureq::Error::Io(error) if error.to_string().contains("alert: UnknownCA") => {
-            "remote error: tls: unknown certificate authority\n\nThe server does not trust the issuer of VAULT_CLIENT_CERT.".to_owned()
-        }
-        other => other.to_string(),
+        SendError::Dial(DialError::Tunnel { .. }) => error.to_string(),
     };
     CallError::Unreachable(format!("{verb} {url:?}: {reason}"))
+}
+
+/// A server rejects the client's certificate only after the handshake, so any error may be one of TLS.
+fn explain_tls(reason: &str, url: &str) -> Option<String> {
+    if reason.contains("invalid peer certificate") {
+        return Some(unverified(reason));
+    }
+    if reason.contains("InvalidContentType") {
+        let advice =
+            format!("The server speaks plain HTTP. If that is intended:\n\n    export VAULT_ADDR='http://{}'", route::host_and_port(url));
+        return Some(format!("http: server gave HTTP response to HTTPS client\n\n{advice}"));
+    }
+    let (alert, advice) = if reason.contains("alert: CertificateRequired") {
+        ("certificate required", "The server requires a client certificate: set VAULT_CLIENT_CERT and VAULT_CLIENT_KEY.")
+    } else if reason.contains("alert: UnknownCA") {
+        ("unknown certificate authority", "The server does not trust the issuer of VAULT_CLIENT_CERT.")
+    } else {
+        return None;
+    };
+    Some(format!("remote error: tls: {alert}\n\n{advice}"))
 }
 
 fn unverified(reason: &str) -> String {

@@ -1,44 +1,35 @@
-//! HTTP client with Vault's headers. Follows one redirect, and retries after server errors.
+//! HTTP client with Vault's headers. Retries after server errors.
 //!
 //! Not here: calls of the commands, error texts (`call_error`), output (`output`).
 
-use std::collections::HashMap;
-use std::io::Read;
-use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+mod streams;
+mod transport;
 
-use bytes::Bytes;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
-use ureq::http::{Request, Uri};
-use ureq::{Agent, Body, SendBody};
 
+pub(crate) use self::streams::Source;
+use self::transport::Pools;
 use super::call::{ApiCall, ApiResponse, ProxiedResponse};
-use super::call_error::{CallError, unreachable, unreachable_through};
+use super::call_error::CallError;
 use super::config::Connection;
 use super::explain::{self, OutputOnly};
 use super::failure::Failure;
-use super::resolver::CachingResolver;
-use super::route::{self, encode_path, encode_query};
+use super::route::{encode_path, encode_query};
+use super::runtime::block_on;
 use super::sites::{Site, SiteRequest};
 use super::{socket, tls, token_file};
 use coffer_types::Secret;
 use coffer_types::condition::ETAG;
 use coffer_types::control_group::NEEDS_APPROVAL;
-use coffer_types::http_proxy::proxy_for;
 use coffer_types::point_in_time::{AT_HEADER, AT_WARNING, RETAINED_UNTIL_HEADER};
 use coffer_types::site_headers::UNCONFIRMED_SITES;
 
-/// Largest response that is read into memory.
-const RESPONSE_BYTES_MAX: u64 = 128 * 1024 * 1024;
-
-/// Timeout for the server's `100 Continue` before a large body is sent.
-const AWAIT_100: Duration = Duration::from_secs(10);
-
 /// Number of calls that a command sends to one server at the same time.
 pub(crate) const CONCURRENT_CALLS: usize = 16;
-/// One for each thread on which the proxy forwards requests. With fewer, it would keep opening connections under load.
-const IDLE_CONNECTIONS_MAX: usize = 512;
 /// Retries after status 412: the node has not applied the client's last write yet.
 const STALE_RETRIES: u32 = 2;
 
@@ -67,15 +58,14 @@ pub struct Client {
     token: Option<Secret<String>>,
     explain: Option<OutputOnly>,
     program: String,
-    /// Connection pools by address, each with the number of removed sites that its TLS settings have.
-    agents: Arc<Mutex<HashMap<String, (Agent, usize)>>>,
+    pools: Arc<Pools>,
     notices: Arc<Notices>,
 }
 
 impl Client {
     /// Creates a client. `program` is the name of this program in printed calls.
     pub fn new(connection: Connection, token: Option<Secret<String>>, explain: Option<OutputOnly>, program: &str) -> Self {
-        Self { connection, token, explain, program: program.to_owned(), agents: Arc::default(), notices: Arc::default() }
+        Self { connection, token, explain, program: program.to_owned(), pools: Arc::default(), notices: Arc::default() }
     }
     pub(crate) fn notices(&self) -> &Notices {
         &self.notices
@@ -89,7 +79,7 @@ impl Client {
     /// If the certificates cannot be read.
     pub fn at(connection: Connection) -> Result<Self, Failure> {
         let client = Self::new(connection, None, None, "coffer");
-        client.agent()?;
+        client.pool()?;
         Ok(client)
     }
     /// Creates a client with the user's stored token.
@@ -121,7 +111,7 @@ impl Client {
     /// Replaces the settings.
     #[must_use]
     pub(crate) fn with_connection(self, connection: Connection) -> Self {
-        Self { connection, agents: Arc::default(), ..self }
+        Self { connection, pools: Arc::default(), ..self }
     }
     /// Reports whether the client has several sites, and so repeats failed calls itself.
     pub fn fails_over(&self) -> bool {
@@ -262,104 +252,17 @@ impl Client {
         }
     }
 
-    /// Sends a call and returns a reader for the body. Has no timeout, because large bodies take long.
-    ///
-    /// # Errors
-    /// See [`Client::send`].
-    pub fn download(&self, call: &ApiCall) -> Result<impl Read + use<>, CallError> {
-        if let Some(explain) = self.explain {
-            return Err(CallError::Printed(self.printed_call(explain, call)));
-        }
-        let client = self.at_default_site();
-        let url = client.url(call);
-        let mut response = client.follow(
-            call.method,
-            &url,
-            self.headers(call),
-            &mut |agent, request| agent.run(request.body(()).map_err(ureq::Error::Http)?),
-            true,
-        )?;
-        let status = response.status().as_u16();
-        if status >= 300 {
-            return Err(CallError::Refused {
-                status,
-                head: self.head(call, &url),
-                body: read_body(response.body_mut()).unwrap_or_default(),
-            });
-        }
-        Ok(response.into_body().into_reader())
-    }
-
-    /// Sends the data of `open` as the body of `call`.
-    ///
-    /// # Errors
-    /// See [`Client::send`].
-    pub fn upload(&self, call: ApiCall, open: &dyn Fn() -> std::io::Result<Box<dyn Read>>) -> Result<ApiResponse, CallError> {
-        let call = ApiCall { body: None, ..call };
-        if let Some(explain) = self.explain {
-            return Err(CallError::Printed(self.printed_call(explain, &call)));
-        }
-        let client = self.at_default_site();
-        let url = client.url(&call);
-        let mut headers = self.headers(&call);
-        // The server can reject or redirect the request before the body is sent.
-        headers.push(("Expect".to_owned(), "100-continue".to_owned()));
-        let mut response = client.follow(
-            "POST",
-            &url,
-            headers,
-            &mut |agent, request| {
-                let mut source = open().map_err(ureq::Error::Io)?;
-                agent.run(request.body(SendBody::from_reader(&mut source)).map_err(ureq::Error::Http)?)
-            },
-            true,
-        )?;
-        let status = response.status().as_u16();
-        let body = read_body(response.body_mut()).map_err(|error| unreachable("POST", &url, &error))?;
-        if status >= 300 {
-            Err(CallError::Refused { status, head: self.head(&call, &url), body })
-        } else {
-            Ok(ApiResponse { status, body, etag: None })
-        }
-    }
-
-    /// Forwards a request unchanged, with the token of this client if it has one. Returns the response whatever its status is. `path`
-    /// begins with `/v1/`.
+    /// Forwards a request unchanged, with the token of this client if it has one. Returns the response whatever its status is.
     ///
     /// # Errors
     /// If the server cannot be reached.
-    pub fn pass(&self, method: &str, path: &str, headers: Vec<(String, String)>, body: &[u8]) -> Result<ProxiedResponse, CallError> {
-        let request = SiteRequest { method: method.to_owned(), path: path.to_owned(), headers, body: body.to_vec().into() };
-        if self.fails_over() { self.connection.sites.send(self, request) } else { self.send_to_address(&request) }
+    pub async fn forward(&self, request: SiteRequest) -> Result<ProxiedResponse, CallError> {
+        if self.fails_over() { self.connection.sites.send(self, request).await } else { self.send_to_address(&request).await }
     }
 
-    /// Reads `path` at this client's address, without a token; `None` without a response.
-    pub(crate) fn probe(self, path: &str, timeout: Duration) -> Option<ProxiedResponse> {
-        let headers = vec![("X-Vault-Request".to_owned(), "true".to_owned())];
-        let request = SiteRequest { method: "GET".to_owned(), path: format!("/v1/{path}"), headers, body: Bytes::new() };
-        self.with_token(None).send_within(&request, timeout).ok()
-    }
-
-    pub(crate) fn send_to_address(&self, request: &SiteRequest) -> Result<ProxiedResponse, CallError> {
-        self.send_within(request, self.connection.timeout)
-    }
-
-    fn send_within(&self, request: &SiteRequest, timeout: Duration) -> Result<ProxiedResponse, CallError> {
-        let SiteRequest { method, path, headers, body } = request;
-        let url = format!("{}{path}", self.connection.address);
-        let mut response = self.follow(
-            method,
-            &url,
-            headers.clone(),
-            &mut |agent, request| match &body[..] {
-                [] => agent.run(agent.configure_request(request.body(())?).timeout_global(Some(timeout)).build()),
-                body => agent.run(agent.configure_request(request.body(body)?).timeout_global(Some(timeout)).build()),
-            },
-            false,
-        )?;
-        let body = read_body(response.body_mut()).map_err(|error| unreachable(method, &url, &error))?;
-        let headers = response.headers().iter().map(|(name, value)| (name.to_string(), value.as_bytes().to_vec())).collect();
-        Ok(ProxiedResponse { status: response.status().as_u16(), headers, body })
+    /// Like [`Client::forward`], but blocks. `path` begins with `/v1/`.
+    pub(crate) fn pass(&self, method: &str, path: &str, headers: Vec<(String, String)>, body: &[u8]) -> Result<ProxiedResponse, CallError> {
+        block_on(self.forward(SiteRequest { method: method.to_owned(), path: path.to_owned(), headers, body: body.to_vec().into() }))
     }
 
     fn attempt(&self, call: &ApiCall, url: &str) -> Result<ApiResponse, CallError> {
@@ -374,65 +277,6 @@ impl Client {
         }
         let etag = response.headers.iter().find(|(name, _)| name == ETAG).map(|(_, tag)| String::from_utf8_lossy(tag).replace('"', ""));
         Ok(ApiResponse { status: response.status, body: response.body, etag })
-    }
-
-    /// Sends a request and follows one redirect, but never from TLS to plain HTTP.
-    fn follow(
-        &self,
-        method: &str,
-        url: &str,
-        headers: Vec<(String, String)>,
-        send: &mut dyn FnMut(&Agent, ureq::http::request::Builder) -> Result<ureq::http::Response<Body>, ureq::Error>,
-        is_slow: bool,
-    ) -> Result<ureq::http::Response<Body>, CallError> {
-        // A gateway needs the configured headers in probes and forwarded requests too.
-        let is_missing = |name: &str| {
-            !name.to_lowercase().starts_with("x-vault-") && !headers.iter().any(|(present, _)| present.eq_ignore_ascii_case(name))
-        };
-        let missing = Vec::from_iter(self.connection.headers.iter().filter(|(name, _)| is_missing(name)).cloned());
-        let headers = [headers, missing].concat();
-        let mut target = url.to_owned();
-        for hop in 0..2 {
-            if let Some(limit) = &self.connection.rate_limit {
-                std::thread::sleep(limit.reserve(Instant::now()));
-            }
-            let agent = if hop == 0 && !is_slow { self.agent()? } else { self.build_agent(&target, is_slow)? };
-            let (url_for_tls, host) = self.with_server_name(&self.http_url(&target));
-            let mut request = Request::builder().method(method).uri(&url_for_tls);
-            if let Some(host) = host {
-                request = request.header("Host", host);
-            }
-            for (name, value) in &headers {
-                request = request.header(name, value);
-            }
-            if let Some(credentials) = self.credentials_for(&target, &headers) {
-                request = request.header("Authorization", credentials.expose());
-            }
-            if let Some(token) = &self.token {
-                request = request.header("X-Vault-Token", token.expose());
-            }
-            let response = send(&agent, request).map_err(|error| unreachable_through(agent.config().proxy(), method, &target, &error))?;
-            let next = response.headers().get("location").and_then(|value| value.to_str().ok()).map(str::to_owned);
-            match next {
-                Some(next) if is_redirect(response.status().as_u16()) && hop == 0 && !self.connection.ignores_redirects => {
-                    let origin = if self.socket_of(&target).is_some() { self.connection.address.clone() } else { route::origin(&target) };
-                    let next = if next.starts_with('/') { format!("{origin}{next}") } else { next };
-                    if target.starts_with("https://") && next.starts_with("http://") {
-                        return Err(CallError::Unreachable(format!("redirect would cause protocol downgrade: {next}")));
-                    }
-                    target = next;
-                }
-                _ => return Ok(response),
-            }
-        }
-        Err(CallError::Unreachable(format!("{method} {url:?}: too many redirects")))
-    }
-
-    /// The credentials of the address. Only its own server gets them, and a header of the caller replaces them.
-    fn credentials_for(&self, target: &str, headers: &[(String, String)]) -> Option<&Secret<String>> {
-        let is_own = route::origin(target) == route::origin(&self.connection.address);
-        let has_other = headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("authorization"));
-        self.connection.credentials.as_ref().filter(|_| is_own && !has_other)
     }
 
     /// Returns the path of the socket if `url` is at this client's own one. A redirect never leads to another socket.
@@ -513,67 +357,11 @@ impl Client {
         let namespace = self.connection.namespace.as_ref().map(|path| format!("Namespace: {path}/\n")).unwrap_or_default();
         format!("{namespace}URL: {} {url}\n", call.method)
     }
-
-    fn agent(&self) -> Result<Agent, CallError> {
-        let address = &self.connection.address;
-        let mut agents = self.agents.lock();
-        // A new pool also ends the open connections and TLS sessions of a removed site.
-        let removals = self.connection.removals.count();
-        if let Some((agent, _)) = agents.get(address).filter(|(_, known)| *known == removals) {
-            return Ok(agent.clone());
-        }
-        let agent = self.build_agent(address, false)?;
-        agents.insert(address.clone(), (agent.clone(), removals));
-        Ok(agent)
-    }
-
-    fn build_agent(&self, url: &str, is_slow: bool) -> Result<Agent, CallError> {
-        let config = Agent::config_builder()
-            .http_status_as_error(false)
-            // For the method LIST.
-            .allow_non_standard_methods(true)
-            .max_idle_connections(IDLE_CONNECTIONS_MAX)
-            .max_idle_connections_per_host(IDLE_CONNECTIONS_MAX)
-            .max_redirects(0)
-            .max_redirects_will_error(false)
-            .timeout_global((!is_slow).then_some(self.connection.timeout))
-            .timeout_connect(Some(self.connection.timeout))
-            .timeout_await_100(Some(AWAIT_100))
-            .user_agent(concat!("coffer/", env!("CARGO_PKG_VERSION")))
-            .proxy(None);
-        let config = if self.connection.closes_idle { config.max_idle_connections(0) } else { config };
-        if let Some(path) = self.socket_of(url) {
-            return Ok(socket::agent(config.build(), path));
-        }
-        let real: Uri = url.parse().map_err(|error| CallError::Local(Failure::local(format!("address {url:?}: {error}"))))?;
-        let named = self.connection.proxy.clone().or_else(|| proxy_for(&real, &|name| std::env::var(name).ok()));
-        // The error doesn't contain the URL, which may have a password.
-        let unusable = |name| CallError::Local(Failure::local(format!("{name} must be a URL such as http://10.0.0.1:3128")));
-        let proxy = named.map(|(name, proxy)| ureq::Proxy::new(&proxy).map_err(|_| unusable(name))).transpose()?;
-        let tls = tls::settings(&self.connection, url).map_err(CallError::Local)?;
-        let pinned = self.connection.server_name.as_ref().map(|_| real);
-        Ok(coffer_tls::agent(config.proxy(proxy).build(), tls, CachingResolver::new(pinned)))
-    }
-
-    /// Returns the URL with the expected server name, and the real host for the `Host` header.
-    fn with_server_name(&self, url: &str) -> (String, Option<String>) {
-        let Some(name) = self.connection.server_name.as_ref().filter(|_| url.starts_with("https://")) else {
-            return (url.to_owned(), None);
-        };
-        let Ok(uri) = url.parse::<Uri>() else { return (url.to_owned(), None) };
-        let Some(authority) = uri.authority() else { return (url.to_owned(), None) };
-        let port = authority.port_u16().unwrap_or(443);
-        (url.replacen(authority.as_str(), &format!("{name}:{port}"), 1), Some(authority.as_str().to_owned()))
-    }
 }
 
 fn deferred_envelope(body: &[u8]) -> Option<Map<String, Value>> {
     let text = str::from_utf8(body).ok().filter(|text| text.contains(NEEDS_APPROVAL))?;
     serde_json::from_str::<Map<String, Value>>(text).ok().filter(|envelope| envelope.get("wrap_info").is_some_and(Value::is_object))
-}
-
-fn read_body(body: &mut Body) -> Result<Vec<u8>, ureq::Error> {
-    body.with_config().limit(RESPONSE_BYTES_MAX).read_to_vec()
 }
 
 fn has_content(envelope: &Map<String, Value>) -> bool {
@@ -587,7 +375,7 @@ fn has_content(envelope: &Map<String, Value>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::io::{BufRead, BufReader, Write};
+    use std::io::{BufRead, BufReader, Read, Write};
     use std::net::TcpListener;
 
     use super::*;
@@ -655,10 +443,38 @@ mod tests {
         let (address, serving) = server(vec![http_response("204 No Content", ""); 2]);
         let client = client(&address).with_header("gate", "c".to_owned());
         client.send(&ApiCall::get("x")).unwrap();
-        client.probe("sys/health", Duration::from_secs(10)).unwrap();
+        block_on(client.probe("sys/health", Duration::from_secs(10))).unwrap();
         for request in serving.join().unwrap() {
             assert_eq!(request.matches("gate: c").count(), 1, "{request}");
         }
+    }
+
+    #[test]
+    fn a_write_without_a_body_states_its_length() {
+        let (address, serving) = server(vec![http_response("204 No Content", "")]);
+        client(&address).pass("PUT", "/v1/sys/step-down", Vec::new(), &[]).unwrap();
+        assert!(serving.join().unwrap()[0].contains("content-length: 0\r\n"));
+    }
+
+    #[tokio::test]
+    async fn a_call_blocks_on_a_thread_of_another_runtime_too() {
+        let (address, serving) = server(vec![http_response("204 No Content", "")]);
+        assert_eq!(client(&address).send(&ApiCall::get("x")).unwrap().status, 204);
+        assert_eq!(serving.join().unwrap().len(), 1);
+    }
+
+    #[test]
+    fn an_upload_that_is_rejected_at_once_reads_no_data() {
+        struct Unread;
+        impl Read for Unread {
+            fn read(&mut self, _: &mut [u8]) -> std::io::Result<usize> {
+                Err(std::io::Error::other("the data was read"))
+            }
+        }
+        let (address, serving) = server(vec![http_response("403 Forbidden", r#"{"errors":["permission denied"]}"#)]);
+        let error = client(&address).upload(ApiCall::post("x", Value::Null), &|| Ok(Box::new(Unread))).unwrap_err();
+        assert!(error.to_string().ends_with("* permission denied"), "{error}");
+        assert!(serving.join().unwrap()[0].contains("expect: 100-continue"));
     }
 
     #[test]

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ureq::http::Uri;
-use ureq::http::uri::Authority;
+use http::Uri;
+use http::uri::Authority;
 
 use super::args::{Flag, Parsed};
 use super::failure::Failure;

@@ -38,8 +38,8 @@ mod recover;
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod reference;
 mod removals;
-mod resolver;
 mod route;
+mod runtime;
 mod set_folder;
 mod sites;
 mod socket;

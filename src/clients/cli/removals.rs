@@ -5,11 +5,13 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use futures::future::join_all;
 use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::client::Client;
 use super::failure::Failure;
+use super::runtime::block_on;
 use super::set_folder::SetFolder;
 use super::sites::decisions::PROBE_TIMEOUT;
 use super::{files, tls};
@@ -69,11 +71,7 @@ impl Client {
     pub fn learn_removals(&self) -> Vec<String> {
         let Some(authorities) = self.set_authorities() else { return Vec::new() };
         let (removals, sites) = (&self.connection().removals, self.connection().sites.all());
-        let responses = std::thread::scope(|scope| {
-            let queries =
-                Vec::from_iter(sites.iter().map(|site| scope.spawn(|| self.at_site(site).probe("sys/sites/removals", PROBE_TIMEOUT))));
-            Vec::from_iter(queries.into_iter().map(|query| query.join().ok().flatten()))
-        });
+        let responses = block_on(join_all(sites.iter().map(|site| self.at_site(site).probe("sys/sites/removals", PROBE_TIMEOUT))));
         let mut messages = Vec::new();
         for (site, response) in sites.iter().zip(responses) {
             let body: Value = response.and_then(|response| serde_json::from_slice(&response.body).ok()).unwrap_or_default();

@@ -20,9 +20,14 @@ use coffer_types::pem;
 /// # Errors
 /// If a certificate or the key can't be read.
 pub fn settings(connection: &Connection, url: &str) -> Result<Option<ClientConfig>, Failure> {
-    if url.starts_with("http://") {
-        return Ok(None);
-    }
+    (!url.starts_with("http://")).then(|| config(connection)).transpose()
+}
+
+/// Returns the TLS configuration of `connection`.
+///
+/// # Errors
+/// If a certificate or the key can't be read.
+pub fn config(connection: &Connection) -> Result<ClientConfig, Failure> {
     let servers = if connection.skip_verify {
         TrustedServers::Any
     } else {
@@ -32,7 +37,7 @@ pub fn settings(connection: &Connection, url: &str) -> Result<Option<ClientConfi
         Some((cert, key)) => Some(ClientIdentity { chain: read_pem(cert, pem::certificates)?, key: read_pem(key, pem::private_key)? }),
         None => None,
     };
-    tls::client_config(servers, identity, rustls::DEFAULT_VERSIONS).map(Some).map_err(failure)
+    tls::client_config(servers, identity, rustls::DEFAULT_VERSIONS).map_err(failure)
 }
 
 /// Returns the authorities that `connection` trusts.

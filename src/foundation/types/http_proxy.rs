@@ -1,7 +1,7 @@
 //! HTTP proxy from the environment: `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`, with the rules of Go's programs, because a cluster's settings are
 //! written for them. Loopback addresses never use a proxy.
 //!
-//! Not here: a proxy for the command line alone (`cli::config`), and connections through a proxy (`server::http_proxy`).
+//! Not here: a proxy for the command line alone (`cli::config`), and connections through a proxy (`outbound`).
 
 use std::net::IpAddr;
 

@@ -33,7 +33,7 @@ const VARIABLES: &[(&str, &str, &str, &str)] = &[
     ("RATE_LIMIT", "fast", READ, "VAULT_RATE_LIMIT"),
     ("SKIP_VERIFY", "true", READ, "--insecure"),
     ("SRV_LOOKUP", "true", READ, "VAULT_SRV_LOOKUP has no effect"),
-    ("TLS_SERVER_NAME", "not a name", OVER_TLS, "invalid uri"),
+    ("TLS_SERVER_NAME", "not a name", OVER_TLS, "invalid dns name"),
     ("TOKEN", "given", "print token", "given"),
     ("WRAP_TTL", "1m", READ, "X-Vault-Wrap-TTL: 1m"),
 ];

@@ -23,7 +23,8 @@ pub use self::listener::BoundListener;
 use super::auth::{TokenRejectionNotifier, TokenWatch};
 use super::config::TokenUse;
 use super::lifetime::random_fraction;
-use super::{blocking, describe, metrics};
+use super::{describe, metrics};
+use coffer_cli::decisions::SiteRequest;
 use coffer_cli::{CallError, Client, ProxiedResponse};
 use coffer_types::Secret;
 
@@ -170,11 +171,11 @@ impl Proxy {
 
     /// Forwards the request, with retries where they are safe.
     async fn pass(&self, request: &ProxyRequest) -> Result<ProxiedResponse, CallError> {
+        let client = self.client.clone().with_token(request.token.clone());
         let mut tries = 0;
         loop {
-            let (client, this) = (self.client.clone().with_token(request.token.clone()), request.clone());
-            let headers = self.namespace_prefix.headers(request);
-            let response = blocking(move || client.pass(this.method.as_str(), &this.path, headers, &this.body)).await;
+            let (method, path, headers) = (request.method.to_string(), request.path.clone(), self.namespace_prefix.headers(request));
+            let response = client.forward(SiteRequest { method, path, headers, body: request.body.clone() }).await;
             let may_help = match &response {
                 Ok(response) => matches!(response.status, 412 | 503) || (request.only_reads() && matches!(response.status, 502 | 504)),
                 Err(error) => request.only_reads() && matches!(error, CallError::Unreachable(_)),

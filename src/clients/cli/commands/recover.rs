@@ -1,13 +1,11 @@
 //! `recover` and `operator raft snapshot load`: restores single secrets or folders from a snapshot.
 
-use std::io::Read;
-
 use serde_json::{Map, Value};
 
 use super::kv::secret_path::SecretPath;
 use crate::args::Flag;
 use crate::call::ApiCall;
-use crate::client::Client;
+use crate::client::{Client, Source};
 use crate::command::{Command, OutputKind};
 use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::{Invocation, keys_of};
@@ -61,7 +59,7 @@ fn load(run: &mut Invocation) -> Outcome {
     run.expect_args(1, 1)?;
     let path = run.arg(0).trim().to_owned();
     let file = InputFile::open(path.as_ref()).map_err(|error| Failure::remote(format!("Error opening snapshot file {path:?}: {error}")))?;
-    let source = || file.reader().map(|file| Box::new(file) as Box<dyn Read>);
+    let source = || file.reader().map(|file| Box::new(file) as Source);
     let response = run
         .client()?
         .upload(ApiCall::post(LOADED, serde_json::Value::Null), &source)

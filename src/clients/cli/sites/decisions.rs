@@ -1,4 +1,4 @@
-//! Where a request goes, and whether it is sent again. Without threads, clocks or sockets, so that the simulator runs the same rules.
+//! Where a request goes, and whether it is sent again. Without tasks, clocks or sockets, so that the simulator runs the same rules.
 //!
 //! After an unknown outcome a request is marked as repeated, and the server refuses it if it writes.
 
@@ -60,25 +60,37 @@ impl SiteRequest {
 }
 
 /// What a client knows of its sites. They are numbered from zero, in the order of preference.
-pub trait SiteView {
+pub trait SiteView: Sync {
     /// Returns the number of sites.
     fn count(&self) -> usize;
     /// Returns the name of a site in the [`Session`].
     fn address(&self, site: usize) -> &str;
     /// Returns a recent health. It may wait for a probe.
-    fn health(&self, site: usize) -> Health;
+    fn health(&self, site: usize) -> impl Future<Output = Health> + Send;
     /// Returns the last report, however old it is.
     fn report(&self, site: usize) -> SiteReport;
     /// Reports whether a site is outside of the set, as the replacement of a lost site is until its activation.
-    fn is_foreign(&self, site: usize) -> bool;
+    fn is_foreign(&self, site: usize) -> impl Future<Output = bool> + Send;
     /// Returns the index of the client's last response.
     fn session(&self) -> &Session;
 }
 
 /// Returns the first of the healthiest `candidates` that belong to the set; `None` if all are down.
-pub(super) fn best_of(sites: &impl SiteView, candidates: &[usize]) -> Option<usize> {
-    let best = |least| candidates.iter().copied().find(|site| sites.health(*site) >= least && !sites.is_foreign(*site));
-    [Health::Ready, Health::CutOff].into_iter().find_map(best)
+pub(super) async fn best_of(sites: &impl SiteView, candidates: &[usize]) -> Option<usize> {
+    match first_member(sites, candidates, Health::Ready).await {
+        None => first_member(sites, candidates, Health::CutOff).await,
+        ready => ready,
+    }
+}
+
+/// Returns the first of `candidates` that belongs to the set, and has at least the health `least`.
+async fn first_member(sites: &impl SiteView, candidates: &[usize], least: Health) -> Option<usize> {
+    for &site in candidates {
+        if sites.health(site).await >= least && !sites.is_foreign(site).await {
+            return Some(site);
+        }
+    }
+    None
 }
 
 fn failover_time(sites: &impl SiteView) -> Duration {
@@ -132,9 +144,12 @@ impl Attempts {
     }
 
     /// Returns the site of the next attempt, and what to send there; `None` if it is time to [give up](Self::give_up).
-    pub fn next_attempt(&mut self, sites: &impl SiteView, elapsed: Duration) -> Option<(usize, SiteRequest)> {
+    pub async fn next_attempt(&mut self, sites: &impl SiteView, elapsed: Duration) -> Option<(usize, SiteRequest)> {
         while elapsed < failover_time(sites) + RETRY_TIME && self.refusals < REFUSALS_MAX {
-            let site = best_of(sites, &self.candidates).or_else(|| self.last_resort(sites))?;
+            let site = match best_of(sites, &self.candidates).await {
+                Some(site) => site,
+                None => self.last_resort(sites).await?,
+            };
             self.candidates.retain(|other| *other != site);
             if !self.is_repeated || sites.report(site).checks_repetitions {
                 self.outdone_for = Duration::ZERO;
@@ -145,9 +160,9 @@ impl Attempts {
     }
 
     /// Returns a site that has failed its probe, unless another one has rejected the request. All probes may time out on a busy client.
-    fn last_resort(&mut self, sites: &impl SiteView) -> Option<usize> {
+    async fn last_resort(&mut self, sites: &impl SiteView) -> Option<usize> {
         self.refusals += 1;
-        let member = self.candidates.iter().copied().find(|site| !sites.is_foreign(*site));
+        let member = first_member(sites, &self.candidates, Health::Down).await;
         member.filter(|_| self.candidates.len() == sites.count())
     }
 
@@ -163,10 +178,12 @@ impl Attempts {
     }
 
     /// Reports whether the attempt in flight at `site` goes on. Otherwise its outcome is [`CallError::Unreachable`].
-    pub fn is_worth_waiting(&mut self, sites: &impl SiteView, site: usize) -> bool {
-        let health = sites.health(site);
-        let is_healthier = |other: &usize| sites.health(*other) > health && !sites.is_foreign(*other);
-        let is_outdone = health < Health::Ready && self.candidates.iter().any(is_healthier);
+    pub async fn is_worth_waiting(&mut self, sites: &impl SiteView, site: usize) -> bool {
+        let is_outdone = match sites.health(site).await {
+            Health::Ready => false,
+            Health::CutOff => first_member(sites, &self.candidates, Health::Ready).await.is_some(),
+            Health::Down => first_member(sites, &self.candidates, Health::CutOff).await.is_some(),
+        };
         self.outdone_for = if is_outdone { self.outdone_for + POLL_INTERVAL } else { Duration::ZERO };
         self.outdone_for < PATIENCE
     }
@@ -196,7 +213,13 @@ impl Attempts {
     }
 
     /// Takes the outcome of an attempt. Returns the one for the client, or the time to wait before the next attempt.
-    pub fn record(&mut self, sites: &impl SiteView, site: usize, outcome: Outcome, elapsed: Duration) -> ControlFlow<Outcome, Duration> {
+    pub async fn record(
+        &mut self,
+        sites: &impl SiteView,
+        site: usize,
+        outcome: Outcome,
+        elapsed: Duration,
+    ) -> ControlFlow<Outcome, Duration> {
         if let Ok(response) = &outcome {
             // A secondary that is behind acknowledges a forwarded write before it has that write itself.
             let lacks_write = self.request.method != "GET" && mentions(response, "this client may encounter stale reads");
@@ -221,11 +244,11 @@ impl Attempts {
                 if is_lost || elapsed > failover_time(sites) {
                     sites.session().reset();
                 }
-                self.refusals += u32::from(sites.health(site) == Health::Ready);
+                self.refusals += u32::from(sites.health(site).await == Health::Ready);
             }
             Cause::Unavailable => {}
             Cause::Failed(status) => {
-                let is_ready = sites.health(site) == Health::Ready;
+                let is_ready = sites.health(site).await == Health::Ready;
                 // At a healthy site, an external system may have failed after the commit.
                 self.is_repeated |= is_ready || status != 503;
                 self.refusals += u32::from(is_ready);
@@ -247,6 +270,8 @@ impl Attempts {
 
 #[cfg(test)]
 mod tests {
+    use futures::executor::block_on;
+
     use super::*;
 
     struct FixedSites(Vec<Health>, Session);
@@ -260,7 +285,7 @@ mod tests {
             ["p", "s", "t"][site]
         }
 
-        fn health(&self, site: usize) -> Health {
+        async fn health(&self, site: usize) -> Health {
             self.0[site]
         }
 
@@ -268,7 +293,7 @@ mod tests {
             SiteReport { health: self.0[site], checks_repetitions: true, ..SiteReport::default() }
         }
 
-        fn is_foreign(&self, _: usize) -> bool {
+        async fn is_foreign(&self, _: usize) -> bool {
             false
         }
 
@@ -288,12 +313,12 @@ mod tests {
         let (mut attempts, mut tried) = (Attempts::new(&sites, write(), [0; 16]), String::new());
         let status_of = |outcome: Outcome| outcome.map_or(0, |response| response.status);
         for ((status, body), elapsed) in responses.iter().cycle().zip((0..).map(Duration::from_secs)) {
-            let Some((site, request)) = attempts.next_attempt(&sites, elapsed) else { break };
+            let Some((site, request)) = block_on(attempts.next_attempt(&sites, elapsed)) else { break };
             tried.extend(request.headers.iter().any(|(name, _)| name == REPEATED).then_some('+'));
             tried.push_str(sites.address(site));
             let response = ProxiedResponse { status: *status, headers: Vec::new(), body: body.as_bytes().to_vec() };
             let outcome = if *status == 0 { Err(CallError::Unreachable("timeout".to_owned())) } else { Ok(response) };
-            if let ControlFlow::Break(outcome) = attempts.record(&sites, site, outcome, elapsed) {
+            if let ControlFlow::Break(outcome) = block_on(attempts.record(&sites, site, outcome, elapsed)) {
                 return (tried, status_of(outcome));
             }
         }
@@ -330,9 +355,9 @@ mod tests {
         let polls = |other| {
             let sites = FixedSites(vec![Health::Ready, other], Session::default());
             let mut attempts = Attempts::new(&sites, write(), [0; 16]);
-            let (site, _) = attempts.next_attempt(&sites, Duration::ZERO).unwrap();
+            let (site, _) = block_on(attempts.next_attempt(&sites, Duration::ZERO)).unwrap();
             let sites = FixedSites(vec![Health::CutOff, other], Session::default());
-            (1..100).find(|_| !attempts.is_worth_waiting(&sites, site))
+            (1..100).find(|_| !block_on(attempts.is_worth_waiting(&sites, site)))
         };
         assert_eq!((polls(Health::Ready), polls(Health::CutOff)), (Some(6), None));
     }

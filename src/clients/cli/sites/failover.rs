@@ -1,14 +1,16 @@
 //! Sends one request to the sites in turn, as [`super::decisions`] says.
 
 use std::ops::ControlFlow;
+use std::pin::pin;
 use std::sync::Arc;
-use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Instant;
+
+use tokio::time::{sleep, timeout};
 
 use super::decisions::{Attempts, Outcome, PATIENCE, POLL_INTERVAL, SiteRequest, mentions};
 use super::report::Health;
 use super::site::Site;
-use super::{ProbedSites, Sites, threads};
+use super::{ProbedSites, Sites};
 use crate::{CallError, Client, Failure};
 
 /// Paths that manage a set, and that only its primary serves. Those that demote or promote one site are not among them.
@@ -30,8 +32,8 @@ const SITE_PATHS: [&str; 6] =
 
 impl Sites {
     /// Tries the other sites of the set if the first one has done nothing: it is a secondary, sealed or down.
-    fn send_to_primary(&self, client: &Client, request: &SiteRequest) -> Outcome {
-        let outcome = client.at_first_cluster().send_to_address(request);
+    async fn send_to_primary(&self, client: &Client, request: &SiteRequest) -> Outcome {
+        let outcome = client.at_first_cluster().await.send_to_address(request).await;
         let has_done_nothing = match &outcome {
             Ok(response) if response.status == 400 => mentions(response, "call its primary"),
             Ok(response) => response.status == 503 && mentions(response, "Vault is sealed"),
@@ -40,44 +42,51 @@ impl Sites {
         if !has_done_nothing {
             return outcome;
         }
-        self.find_primary(client, self.all()).map_or(outcome, |primary| primary.send_to_address(request))
+        match self.find_primary(client, &self.all()).await {
+            Some(primary) => primary.send_to_address(request).await,
+            None => outcome,
+        }
     }
 
-    fn find_primary(&self, client: &Client, candidates: Vec<Arc<Site>>) -> Option<Client> {
-        let is_primary = |site: &Arc<Site>| {
-            let probe = client.at_site(site).probe("sys/replication/performance/status", PATIENCE);
+    async fn find_primary(&self, client: &Client, candidates: &[Arc<Site>]) -> Option<Client> {
+        for site in candidates {
+            if site.health(client).await < Health::CutOff || self.is_foreign(client, site).await {
+                continue;
+            }
+            let probe = client.at_site(site).probe("sys/replication/performance/status", PATIENCE).await;
             let status = probe.and_then(|probe| serde_json::from_slice::<serde_json::Value>(&probe.body).ok());
-            status.is_some_and(|status| status["data"]["mode"] == "primary" && status["data"]["state"] == "running")
-        };
-        let is_member = |site: &Arc<Site>| site.health(client) >= Health::CutOff && !self.is_foreign(client, site);
-        candidates.into_iter().filter(is_member).find(is_primary).map(|primary| client.at_site(&primary))
+            if status.is_some_and(|status| status["data"]["mode"] == "primary" && status["data"]["state"] == "running") {
+                return Some(client.at_site(site));
+            }
+        }
+        None
     }
 
-    pub(crate) fn send(&self, client: &Client, request: SiteRequest) -> Outcome {
+    pub(crate) async fn send(&self, client: &Client, request: SiteRequest) -> Outcome {
         // Probes report the state of a site with error statuses.
         if request.is_at(&["sys/health", "sys/ready", "sys/seal-status"]) && !request.is_at(&["sys/health/report"]) {
-            return client.at_preferred_site().send_to_address(&request);
+            return self.at_preferred(client).await.send_to_address(&request).await;
         }
         if request.is_at(&PRIMARY_PATHS) {
-            return self.send_to_primary(client, &request);
+            return self.send_to_primary(client, &request).await;
         }
         // All calls of a rekey need the primary. Key shares go only to nodes of the operator's list.
         if request.is_at(&["sys/rekey"])
             && !self.first_cluster.is_empty()
-            && let Some(primary) = self.find_primary(client, self.configured.clone())
+            && let Some(primary) = self.find_primary(client, &self.configured).await
         {
-            return primary.send_to_address(&request);
+            return primary.send_to_address(&request).await;
         }
         if request.is_at(&NODE_PATHS) {
-            return client.send_to_address(&request);
+            return client.send_to_address(&request).await;
         }
         if request.is_at(&SITE_PATHS) {
-            return client.at_default_site().send_to_address(&request);
+            return client.at_default_site().await.send_to_address(&request).await;
         }
         let mut key = [0; 16];
         getrandom::fill(&mut key).map_err(|error| CallError::Local(Failure::local(format!("no randomness: {error}"))))?;
         let sites = self.probed_by(client);
-        Failover { attempts: Attempts::new(&sites, request, key), sites, began: Instant::now() }.run()
+        Failover { attempts: Attempts::new(&sites, request, key), sites, began: Instant::now() }.run().await
     }
 }
 
@@ -88,35 +97,44 @@ struct Failover<'a> {
 }
 
 impl Failover<'_> {
-    fn run(mut self) -> Outcome {
+    async fn run(mut self) -> Outcome {
         loop {
-            self.sites.prefetch(self.attempts.candidates());
-            let Some((site, request)) = self.attempts.next_attempt(&self.sites, self.began.elapsed()) else { break };
-            let outcome = self.attempt(site, request);
+            self.sites.prefetch(self.attempts.candidates()).await;
+            let Some((site, request)) = self.attempts.next_attempt(&self.sites, self.began.elapsed()).await else { break };
+            let outcome = self.attempt(site, request).await;
             if self.attempts.needs_probe(&outcome) {
                 self.sites.all[site].suspect();
             }
-            match self.attempts.record(&self.sites, site, outcome, self.began.elapsed()) {
+            match self.attempts.record(&self.sites, site, outcome, self.began.elapsed()).await {
                 ControlFlow::Break(outcome) => return outcome,
-                ControlFlow::Continue(pause) => std::thread::sleep(pause),
+                ControlFlow::Continue(pause) => sleep(pause).await,
             }
         }
-        self.attempts.give_up().unwrap_or_else(|request| self.sites.client.send_to_address(&request))
+        match self.attempts.give_up() {
+            Ok(outcome) => outcome,
+            Err(request) => self.sites.client.send_to_address(&request).await,
+        }
     }
 
-    /// Sends the request on another thread, so that it can be abandoned at a site that hangs.
-    fn attempt(&mut self, site: usize, request: SiteRequest) -> Outcome {
+    /// Abandons the request at a site that hangs.
+    async fn attempt(&mut self, site: usize, request: SiteRequest) -> Outcome {
         let client = self.sites.client.at_site(&self.sites.all[site]);
-        let (sender, receiver) = mpsc::channel();
-        let spawned = threads::spawn(move || drop(sender.send(client.send_to_address(&request))));
-        spawned.map_err(|error| CallError::Local(Failure::local(format!("failed to start a thread: {error}"))))?;
+        let mut sending = pin!(client.send_to_address(&request));
         loop {
-            match receiver.recv_timeout(POLL_INTERVAL) {
-                Ok(outcome) => return outcome,
-                Err(RecvTimeoutError::Timeout) if self.attempts.is_worth_waiting(&self.sites, site) => {}
-                Err(_) => break,
+            if let Ok(outcome) = timeout(POLL_INTERVAL, &mut sending).await {
+                return outcome;
+            }
+            let is_worth_waiting = tokio::select! {
+                biased;
+                outcome = &mut sending => return outcome,
+                is_worth_waiting = self.attempts.is_worth_waiting(&self.sites, site) => is_worth_waiting,
+            };
+            if !is_worth_waiting {
+                return Err(CallError::Unreachable(format!(
+                    "{} has failed, and the outcome of the request is not known",
+                    client.address()
+                )));
             }
         }
-        Err(CallError::Unreachable(format!("{} has failed, and the outcome of the request is not known", self.sites.all[site].address)))
     }
 }

@@ -8,10 +8,10 @@ mod failover;
 mod report;
 mod session;
 mod site;
-mod threads;
 
 use std::sync::Arc;
 
+use futures::future::join_all;
 use parking_lot::Mutex;
 use serde_json::Value;
 
@@ -19,6 +19,7 @@ pub(crate) use decisions::SiteRequest;
 pub(crate) use site::Site;
 
 use crate::config::server_url;
+use crate::runtime::block_on;
 use crate::{ApiCall, Client};
 use decisions::SiteView;
 use report::{Health, Membership, SiteReport};
@@ -67,17 +68,20 @@ impl Sites {
         ProbedSites { sites: self, client, all: self.all() }
     }
 
-    fn is_foreign(&self, client: &Client, site: &Site) -> bool {
+    async fn at_preferred(&self, client: &Client) -> Client {
+        self.probed_by(client).preferred().await.map_or_else(|| client.clone(), |site| client.at_site(site))
+    }
+
+    async fn is_foreign(&self, client: &Client, site: &Site) -> bool {
         let own_set = match site.report().membership {
             Membership::Unknown => return false,
             Membership::None => None,
             Membership::Set(set) if *self.set.lock().get_or_insert_with(|| set.clone()) == set => return false,
             Membership::Set(set) => Some(set),
         };
-        let memberships = Vec::from_iter(self.all().iter().map(|site| {
-            site.health(client);
-            site.report().membership
-        }));
+        let all = self.all();
+        join_all(all.iter().map(|site| site.health(client))).await;
+        let memberships = Vec::from_iter(all.iter().map(|site| site.report().membership));
         let mut set = self.set.lock();
         *set = current_set(set.take(), &memberships);
         set.is_some() && *set != own_set
@@ -106,16 +110,18 @@ struct ProbedSites<'a> {
 
 impl ProbedSites<'_> {
     /// Unless the first of `candidates` is ready, probes all in parallel, so that silent machines cost one probe's timeout together.
-    fn prefetch(&self, candidates: &[usize]) {
-        if candidates.first().is_some_and(|first| !self.all[*first].is_ready_soon(self.client)) {
+    async fn prefetch(&self, candidates: &[usize]) {
+        if let Some(first) = candidates.first()
+            && !self.all[*first].is_ready_soon(self.client).await
+        {
             candidates.iter().for_each(|site| self.all[*site].prefetch(self.client));
         }
     }
 
-    fn preferred(&self) -> Option<&Arc<Site>> {
+    async fn preferred(&self) -> Option<&Arc<Site>> {
         let candidates = Vec::from_iter(0..self.all.len());
-        self.prefetch(&candidates);
-        decisions::best_of(self, &candidates).map(|site| &self.all[site])
+        self.prefetch(&candidates).await;
+        decisions::best_of(self, &candidates).await.map(|site| &self.all[site])
     }
 }
 
@@ -128,16 +134,16 @@ impl SiteView for ProbedSites<'_> {
         &self.all[site].address
     }
 
-    fn health(&self, site: usize) -> Health {
-        self.all[site].health(self.client)
+    async fn health(&self, site: usize) -> Health {
+        self.all[site].health(self.client).await
     }
 
     fn report(&self, site: usize) -> SiteReport {
         self.all[site].report()
     }
 
-    fn is_foreign(&self, site: usize) -> bool {
-        self.sites.is_foreign(self.client, &self.all[site])
+    async fn is_foreign(&self, site: usize) -> bool {
+        self.sites.is_foreign(self.client, &self.all[site]).await
     }
 
     fn session(&self) -> &Session {
@@ -171,25 +177,27 @@ impl Client {
     }
 
     /// Returns a client for the cluster of the first address: at another of its nodes, if that one is down or sealed.
-    pub(crate) fn at_first_cluster(&self) -> Self {
-        let serving = self.connection().sites.first_cluster.iter().find(|node| node.health(self) >= Health::CutOff);
-        serving.map_or_else(|| self.clone(), |node| self.at_site(node))
+    async fn at_first_cluster(&self) -> Self {
+        for node in &self.connection().sites.first_cluster {
+            if node.health(self).await >= Health::CutOff {
+                return self.at_site(node);
+            }
+        }
+        self.clone()
     }
 
     /// As [`Self::at_first_cluster`], for a call that only this cluster gets. The command names a site that the user hasn't chosen.
-    pub(crate) fn at_default_site(&self) -> Self {
+    pub(crate) async fn at_default_site(&self) -> Self {
         if let Some(id) = &self.connection().sites.default_site {
             self.notices().default_site.get_or_init(|| id.clone());
         }
-        self.at_first_cluster()
+        self.at_first_cluster().await
     }
 
     /// Returns a client for the site that a request would go to now.
     #[must_use]
     pub fn at_preferred_site(&self) -> Self {
-        let sites = &self.connection().sites;
-        let preferred = sites.has_choice().then(|| sites.probed_by(self).preferred().cloned()).flatten();
-        preferred.map_or_else(|| self.clone(), |site| self.at_site(&site))
+        if self.fails_over() { block_on(self.connection().sites.at_preferred(self)) } else { self.clone() }
     }
 }
 

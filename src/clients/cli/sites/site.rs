@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use tokio::sync::watch;
 
 use super::report::{Health, PROBE_INTERVAL, PROBE_PATH, PROBE_TIMEOUT, SiteReport};
 use crate::{Client, ProxiedResponse};
@@ -38,64 +38,55 @@ pub(crate) struct Site {
     pub address: String,
     /// `Authorization` header for the credentials in a configured address.
     pub credentials: Option<Secret<String>>,
-    state: Mutex<ProbeState>,
-    probed: Condvar,
+    state: watch::Sender<ProbeState>,
 }
 
 impl Site {
     pub fn new(address: String, credentials: Option<Secret<String>>) -> Arc<Self> {
-        Arc::new(Self { address, credentials, state: Mutex::default(), probed: Condvar::new() })
+        Arc::new(Self { address, credentials, state: watch::Sender::default() })
     }
 
     /// Returns a recent result, and refreshes it in the background.
-    pub(super) fn health(self: &Arc<Self>, client: &Client) -> Health {
-        let mut state = self.refresh(client);
-        self.probed.wait_while(&mut state, |state| state.is_awaited());
-        state.report.health
+    pub(super) async fn health(self: &Arc<Self>, client: &Client) -> Health {
+        self.refresh(client);
+        self.state.subscribe().wait_for(|state| !state.is_awaited()).await.map_or(Health::Down, |state| state.report.health)
     }
 
     /// Reports whether the site is known to be ready within a moment.
-    pub(super) fn is_ready_soon(self: &Arc<Self>, client: &Client) -> bool {
-        let mut state = self.refresh(client);
-        self.probed.wait_while_for(&mut state, |state| state.is_awaited(), HEDGE_DELAY);
-        state.report.health == Health::Ready && !state.is_awaited()
+    pub(super) async fn is_ready_soon(self: &Arc<Self>, client: &Client) -> bool {
+        tokio::time::timeout(HEDGE_DELAY, self.health(client)).await == Ok(Health::Ready)
     }
 
     /// Starts a probe if a request would otherwise have to start one, and wait for it.
     pub(super) fn prefetch(self: &Arc<Self>, client: &Client) {
-        if self.state.lock().is_older_than(RESULT_AGE_MAX) {
-            drop(self.refresh(client));
+        if self.state.borrow().is_older_than(RESULT_AGE_MAX) {
+            self.refresh(client);
         }
     }
 
-    fn refresh(self: &Arc<Self>, client: &Client) -> MutexGuard<'_, ProbeState> {
-        let mut state = self.state.lock();
-        if state.is_older_than(PROBE_INTERVAL) && !state.is_probing {
+    fn refresh(self: &Arc<Self>, client: &Client) {
+        let begin = |state: &mut ProbeState| state.is_older_than(PROBE_INTERVAL) && !std::mem::replace(&mut state.is_probing, true);
+        if self.state.send_if_modified(begin) {
             let (site, client) = (self.clone(), client.at_site(self));
-            state.is_probing =
-                std::thread::Builder::new().spawn(move || site.record(client.probe(PROBE_PATH, PROBE_TIMEOUT).as_ref())).is_ok();
+            tokio::spawn(async move { site.record(client.probe(PROBE_PATH, PROBE_TIMEOUT).await.as_ref()) });
         }
-        state
     }
 
     /// Makes the next call of [`Self::health`] wait for a probe.
     pub(super) fn suspect(&self) {
-        let mut state = self.state.lock();
-        if state.report.health == Health::Ready {
-            state.probed_at = None;
-        }
+        self.state.send_modify(|state| state.probed_at = state.probed_at.filter(|_| state.report.health != Health::Ready));
     }
 
     pub(super) fn report(&self) -> SiteReport {
-        self.state.lock().report.clone()
+        self.state.borrow().report.clone()
     }
 
     fn record(&self, response: Option<&ProxiedResponse>) {
-        let mut state = self.state.lock();
-        state.report.update(response);
-        state.probed_at = Some(Instant::now());
-        state.is_probing = false;
-        self.probed.notify_all();
+        self.state.send_modify(|state| {
+            state.report.update(response);
+            state.probed_at = Some(Instant::now());
+            state.is_probing = false;
+        });
     }
 }
 

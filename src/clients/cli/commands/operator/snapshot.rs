@@ -12,6 +12,7 @@ use super::inspect::byte_size;
 use super::{DR_TOKEN, client_with_dr_token};
 use crate::args::Flag;
 use crate::call::ApiCall;
+use crate::client::Source;
 use crate::command::{Command, OutputKind};
 use crate::failure::{Ending, Failure, Outcome};
 use crate::fields::text;
@@ -159,7 +160,7 @@ impl<R: Read> Read for ProgressReader<R> {
     }
 }
 
-fn upload_of(file: &InputFile) -> io::Result<Box<dyn Read>> {
+fn upload_of(file: &InputFile) -> io::Result<Source> {
     Ok(Box::new(ProgressReader { source: file.reader()?, progress: Progress::new("sent") }))
 }
 

@@ -1,7 +1,7 @@
 //! Restores the translated snapshot in a cluster, which is initialized first if necessary.
 
 use std::fs::{self, File};
-use std::io::{self, Read, Seek};
+use std::io::{self, Seek};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use super::new_cluster::NewCluster;
 use crate::call::ApiCall;
-use crate::client::Client;
+use crate::client::{Client, Source};
 use crate::failure::{Ending, Failure, Outcome};
 use crate::invocation::{Invocation, members_of};
 use crate::progress::{CountingReader, Operation, line, with_line};
@@ -148,7 +148,7 @@ fn send(
     after: impl Fn(Duration) -> Option<String> + Sync,
 ) -> Result<Map<String, Value>, Failure> {
     let sent = Arc::new(AtomicU64::new(0));
-    let open = || -> io::Result<Box<dyn Read>> {
+    let open = || -> io::Result<Source> {
         let mut source = snapshot.try_clone()?;
         source.rewind()?;
         sent.store(0, Ordering::Relaxed);
