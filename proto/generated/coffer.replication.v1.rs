@@ -132,6 +132,9 @@ pub mod from_primary {
         /// The primary's timelines, as JSON.
         #[prost(bytes = "bytes", tag = "8")]
         pub timelines: ::prost::bytes::Bytes,
+        /// Number of pages with shared rows. Zero for a secondary with a filter.
+        #[prost(uint32, tag = "9")]
+        pub used_pages: u32,
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Records {

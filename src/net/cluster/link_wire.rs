@@ -154,7 +154,7 @@ pub(super) fn from_primary(message: FromPrimary) -> wire::FromPrimary {
         FromPrimary::Streaming { generation, position: at, timelines } => {
             ToSecondary::Streaming(from_primary::Streaming { generation: generation.0, position: position(at), timelines })
         }
-        FromPrimary::Resync { why, generation, snapshot, promotions, timelines, state, history_start } => {
+        FromPrimary::Resync { why, generation, snapshot, promotions, timelines, state, history_start, used_pages } => {
             ToSecondary::Resync(from_primary::Resync {
                 why,
                 generation: generation.0,
@@ -163,6 +163,7 @@ pub(super) fn from_primary(message: FromPrimary) -> wire::FromPrimary {
                 timelines,
                 compares_ranges: release::COMPARES_RANGES,
                 history_start: history_start.0,
+                used_pages: u32::try_from(used_pages).unwrap_or_default(),
                 state: state.as_deref().map(encode_dr_state).unwrap_or_default(),
             })
         }
@@ -229,6 +230,7 @@ pub(super) fn read_from_primary(message: wire::FromPrimary) -> Result<FromPrimar
             timelines: resync.timelines,
             state: read_state(&resync.state)?,
             history_start: WalIndex(resync.history_start),
+            used_pages: resync.used_pages as usize,
         },
         ToSecondary::Records(records) => FromPrimary::Records {
             generation: Generation(records.generation),

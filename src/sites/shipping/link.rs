@@ -102,6 +102,8 @@ pub enum FromPrimary {
         state: Option<Box<DrState>>,
         /// The oldest position of the stream's log that the primary retains.
         history_start: WalIndex,
+        /// Number of pages with shared rows. Zero for a secondary with a filter.
+        used_pages: usize,
     },
     /// Complete records, in order.
     Records {

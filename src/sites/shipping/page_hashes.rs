@@ -12,7 +12,7 @@ use coffer_state_machine::{PAGES, PageId, PageSum, root_of};
 /// Number of parts into which a range of pages is split.
 pub const FAN_OUT: usize = 16;
 
-/// Hash of consecutive pages; zero if all of them are empty, so that the link compresses it.
+/// Hash of consecutive pages; zero if all of them are empty.
 pub type PartHash = [u8; 16];
 
 /// Hashes of the parts of some ranges, which a secondary sends to be compared.
@@ -52,6 +52,11 @@ impl PageHashes {
         });
         Differences { round: self.round, pages: differing.map(|(page, _)| PageId(page)).collect() }
     }
+}
+
+/// Returns the number of pages that have rows.
+pub(crate) fn count_used(sums: &[PageSum]) -> usize {
+    sums.iter().filter(|sum| **sum != PageSum::default()).count()
 }
 
 fn part_hashes(sums: &[PageSum], first: PageId, part_pages: usize) -> [PartHash; FAN_OUT] {

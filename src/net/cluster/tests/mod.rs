@@ -378,6 +378,7 @@ async fn all_messages_of_a_link_arrive_unchanged() {
             timelines: Bytes::from_static(b"[2]"),
             state: Some(Box::default()),
             history_start: WalIndex(3),
+            used_pages: 7,
         },
         FromPrimary::Records { generation, after: at(5), records: vec![Bytes::from_static(b"\0\xff"), Bytes::from(vec![1; 1_000_000])] },
         FromPrimary::Filtered {

@@ -1,4 +1,4 @@
-//! Fan-out to many secondaries: streams ship in common rounds, and the records of a round are read once.
+//! Fan-out to many secondaries: streams ship in common rounds, and the records of a round are read and hashed once.
 //!
 //! A message costs the primary system calls and an acknowledgement, whatever its size. So the interval between rounds grows with the
 //! number of streams, which bounds the message rate. A write after an idle interval is shipped at once.
@@ -6,11 +6,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::records;
+use super::records::{self, Frame};
 use coffer_state_machine::WalLog;
 use coffer_storage::{StateStore, StorageError};
 use coffer_types::Position;
@@ -28,19 +27,12 @@ pub(crate) struct Round {
     pub ends: Instant,
 }
 
-/// Consecutive records.
-struct Frame {
-    after: Position,
-    upto: Position,
-    records: Vec<Bytes>,
-}
-
 /// State that the streams of one log share.
 #[derive(Default)]
 pub(crate) struct FanOut {
     round: Mutex<Option<Round>>,
-    /// Newest first.
-    frames: Mutex<VecDeque<Frame>>,
+    /// By the position before them, newest first.
+    frames: Mutex<VecDeque<(Position, Frame)>>,
 }
 
 impl FanOut {
@@ -53,23 +45,21 @@ impl FanOut {
     }
 
     /// As [`records::read`]. Streams at the same position get the same frame, so they stay at equal positions.
-    pub fn read(&self, store: &dyn StateStore, log: WalLog, after: Position, bytes_max: usize) -> Result<Option<Vec<Bytes>>, StorageError> {
-        let frames = || self.frames.lock();
-        let cached = frames().iter().find(|frame| frame.after == after).map(|frame| (frame.upto, frame.records.clone()));
+    pub fn read(&self, store: &dyn StateStore, log: WalLog, after: Position, bytes_max: usize) -> Result<Option<Frame>, StorageError> {
+        let cached = self.frames.lock().iter().find(|(start, _)| *start == after).map(|(_, frame)| frame.clone());
         // A restore or another primary may have replaced the history since. A position is a hash of all records before it.
-        if let Some((upto, records)) = cached
-            && store.position_at(log, upto.wal)? == Some(upto)
+        if let Some(frame) = cached
+            && store.position_at(log, frame.upto.wal)? == Some(frame.upto)
         {
-            return Ok(Some(records));
+            return Ok(Some(frame));
         }
-        let records = records::read(store, log, after, bytes_max)?;
-        if let Some(records) = records.as_ref().filter(|records| !records.is_empty()) {
-            let frame = Frame { after, upto: log.position_after(after, records), records: records.clone() };
-            let mut frames = frames();
+        let frame = records::read(store, log, after, bytes_max)?;
+        if let Some(frame) = frame.as_ref().filter(|frame| !frame.records.is_empty()) {
+            let mut frames = self.frames.lock();
             frames.truncate(CACHED_FRAMES_MAX - 1);
-            frames.push_front(frame);
+            frames.push_front((after, frame.clone()));
         }
-        Ok(records)
+        Ok(frame)
     }
 }
 
@@ -108,6 +98,6 @@ mod tests {
         let read = |paths: &[&str]| fan_out.read(&primary_with(paths), WalLog::Performance, Position::default(), 1024).unwrap().unwrap();
         let first = read(&["a"]);
         assert_eq!(read(&["a", "b"]), first);
-        assert_eq!(read(&["c", "b"]).len(), 2);
+        assert_eq!(read(&["c", "b"]).records.len(), 2);
     }
 }

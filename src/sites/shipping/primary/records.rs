@@ -9,6 +9,15 @@ use coffer_storage::{StateStore, StorageError};
 use coffer_types::limits::FRAME_BYTES_MAX;
 use coffer_types::{Position, WalIndex};
 
+/// Consecutive records.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Frame {
+    /// The encoded records.
+    pub records: Vec<Bytes>,
+    /// The position after them.
+    pub upto: Position,
+}
+
 /// Returns the position at `wal`, if a stream can begin there.
 pub(crate) fn stream_start(store: &dyn StateStore, log: WalLog, wal: WalIndex) -> Result<Option<Position>, StorageError> {
     match store.position_at(log, wal)? {
@@ -18,13 +27,12 @@ pub(crate) fn stream_start(store: &dyn StateStore, log: WalLog, wal: WalIndex) -
 }
 
 /// Returns the records after exactly this position; `None` if the secondary must compare rows instead.
-pub(crate) fn read(store: &dyn StateStore, log: WalLog, after: Position, bytes_max: usize) -> Result<Option<Vec<Bytes>>, StorageError> {
+pub(crate) fn read(store: &dyn StateStore, log: WalLog, after: Position, bytes_max: usize) -> Result<Option<Frame>, StorageError> {
     let has = |position: Position| store.position_at(log, position.wal).map(|stored| stored == Some(position));
     if !has(after)? {
         return Ok(None);
     }
-    match store.records(log, after.wal, bytes_max)? {
-        Some(records) if log == WalLog::Dr && !has(log.position_after(after, &records))? => Ok(None),
-        records => Ok(records),
-    }
+    let Some(records) = store.records(log, after.wal, bytes_max)? else { return Ok(None) };
+    let upto = log.position_after(after, &records);
+    Ok((log == WalLog::Performance || has(upto)?).then_some(Frame { records, upto }))
 }

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::OptionFuture;
 use futures::{FutureExt, StreamExt};
 use tokio::sync::mpsc::Sender;
@@ -15,13 +14,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::filter::{self, RowFilter};
 use super::hold::HeldMessages;
-use super::records;
+use super::records::{self, Frame};
 use super::retention::Pin;
 use super::shipper::{ShipAction, ShipEvent, Shipper};
 use crate::audit::{AuditReport, AuditTrial, AuditTrialRequest, PendingAuditTrials};
 use crate::link::{Duplex, FilteredRecords, FromPrimary, FromSecondary};
 use crate::metrics;
-use crate::page_hashes::{Differences, PageHashes};
+use crate::page_hashes::{Differences, PageHashes, count_used};
 use crate::{Acknowledgement, ActiveServices, Shared, StreamDeps, rows};
 use coffer_chaos::failpoint;
 use coffer_pool::run_blocking;
@@ -195,11 +194,13 @@ impl<'s> Session<'s> {
                         if let FromPrimary::Streaming { timelines, .. } | FromPrimary::Resync { timelines, .. } = &mut message {
                             *timelines = self.services.control.encoded_timelines();
                         }
-                        if let FromPrimary::Resync { promotions, state, history_start, .. } = &mut message {
+                        if let FromPrimary::Resync { promotions, state, history_start, used_pages, .. } = &mut message {
                             *history_start = self.parts().store.history_range(self.parts().log)?.first.wal;
                             *promotions = self.services.control.encoded_promotions();
-                            let reader = self.snapshot.as_ref().map(|(reader, _)| reader).filter(|_| self.parts().log == WalLog::Dr);
-                            *state = reader.map(|reader| Box::new(rows::state_of(reader.as_ref())));
+                            let reader = self.snapshot.as_ref().map(|(reader, _)| reader).filter(|_| self.filter.is_none());
+                            *used_pages = reader.map_or(0, |reader| count_used(&reader.pages(Scope::Shared)));
+                            *state =
+                                reader.filter(|_| self.parts().log == WalLog::Dr).map(|reader| Box::new(rows::state_of(reader.as_ref())));
                         }
                         self.count(&message);
                         self.held.push(message, self.parts().store.positions().dr.wal);
@@ -298,7 +299,7 @@ impl<'s> Session<'s> {
         position
     }
 
-    fn read(&self, after: Position, bytes_max: usize) -> Result<Option<Vec<Bytes>>, StorageError> {
+    fn read(&self, after: Position, bytes_max: usize) -> Result<Option<Frame>, StorageError> {
         let (store, log) = (self.parts().store.as_ref(), self.parts().log);
         let is_alone = self.shared.sessions().len() == 1;
         if is_alone { records::read(store, log, after, bytes_max) } else { self.shared.fan_out.read(store, log, after, bytes_max) }

@@ -10,6 +10,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
+use super::records::Frame;
 use crate::link::{FilteredRecords, FromPrimary, FromSecondary};
 use crate::page_hashes::{Differences, PageHashes};
 use coffer_state_machine::{PageId, WalLog};
@@ -28,7 +29,7 @@ pub enum ShipEvent {
     /// Result of [`ShipAction::Compare`]: the pages that differ.
     Differing(Differences),
     /// Result of [`ShipAction::ReadRecords`]; `None` if the kept records no longer reach back to the position.
-    Read(Option<Vec<Bytes>>),
+    Read(Option<Frame>),
     /// Result of [`ShipAction::ReadRecords`] for a filtered secondary; or the reason why it must compare its rows.
     ReadFiltered(Result<FilteredRecords, &'static str>),
     /// The shared log has advanced to this position.
@@ -150,13 +151,14 @@ impl Shipper {
                             timelines: Bytes::new(),
                             state: None,
                             history_start: WalIndex(0),
+                            used_pages: 0,
                         },
                         out,
                     );
                 }
             }
             ShipEvent::Differing(differences) => self.send(FromPrimary::Differing(differences), out),
-            ShipEvent::Read(records) => self.read(records, out),
+            ShipEvent::Read(frame) => self.read(frame, out),
             ShipEvent::ReadFiltered(records) => self.read_filtered(records, out),
             ShipEvent::LogAdvanced(upto) => self.position = upto,
             ShipEvent::Drained => self.is_drained = true,
@@ -225,15 +227,14 @@ impl Shipper {
         }
     }
 
-    fn read(&mut self, records: Option<Vec<Bytes>>, out: &mut Vec<ShipAction>) {
+    fn read(&mut self, frame: Option<Frame>, out: &mut Vec<ShipAction>) {
         let State::Streaming { sent, is_reading: is_reading @ true } = &mut self.state else { return };
         *is_reading = false;
-        match records {
+        match frame {
             None => self.resync("the retained records no longer reach back to the secondary's position", out),
-            Some(records) if records.is_empty() => {}
-            Some(records) => {
-                let after = *sent;
-                *sent = self.log.position_after(after, &records);
+            Some(frame) if frame.records.is_empty() => {}
+            Some(Frame { records, upto }) => {
+                let after = std::mem::replace(sent, upto);
                 self.send(FromPrimary::Records { generation: self.generation, after, records }, out);
             }
         }
@@ -395,8 +396,11 @@ mod tests {
         assert_eq!(step(&mut shipper, ShipEvent::LogAdvanced(position)), [read]);
         assert_eq!(step(&mut shipper, ShipEvent::LogAdvanced(position)), []);
         let send = FromPrimary::Records { generation: GENERATION, after: two, records: records[2..3].to_vec() };
-        assert_eq!(step(&mut shipper, ShipEvent::Read(Some(records[2..3].to_vec()))), [ShipAction::Send(send)]);
         let (_, three) = history(3);
+        assert_eq!(
+            step(&mut shipper, ShipEvent::Read(Some(Frame { records: records[2..3].to_vec(), upto: three }))),
+            [ShipAction::Send(send)]
+        );
         assert_eq!(step(&mut shipper, ShipEvent::Drained), [ShipAction::ReadRecords { after: three, bytes_max: FRAME_BYTES_MAX }]);
         assert_eq!(step(&mut shipper, ShipEvent::Read(None)), [ShipAction::TakeSnapshot]);
     }

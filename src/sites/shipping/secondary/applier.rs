@@ -212,9 +212,9 @@ impl Applier {
     fn receive(&mut self, message: FromPrimary, out: &mut Vec<ApplyAction>) {
         match message {
             FromPrimary::Streaming { .. } => self.state = State::Streaming(VecDeque::new()),
-            FromPrimary::Resync { generation, snapshot, state, .. } => {
+            FromPrimary::Resync { generation, snapshot, state, used_pages, .. } => {
                 self.state = State::Greeting;
-                self.snapshot = Some(SyncTarget { position: snapshot, set: self.set.clone(), generation, state });
+                self.snapshot = Some(SyncTarget { position: snapshot, set: self.set.clone(), generation, state, used_pages });
                 self.compare(out);
             }
             FromPrimary::Records { generation, after, records } => {
@@ -462,6 +462,7 @@ mod tests {
             timelines: Bytes::new(),
             state: None,
             history_start: coffer_types::WalIndex(0),
+            used_pages: 0,
         };
         assert_eq!(step(&mut applier, ApplyEvent::Received(resync)), [ApplyAction::ReadOwnSums(Scope::Shared)]);
         assert_eq!(applier.phase(), Phase::Comparing);
@@ -495,6 +496,7 @@ mod tests {
             timelines: Bytes::new(),
             state: None,
             history_start: coffer_types::WalIndex(0),
+            used_pages: 0,
         };
         assert_eq!(step(&mut applier, ApplyEvent::Received(resync)), []);
         let ack = ApplyAction::Send(FromSecondary::Ack { upto: one });

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::link::FromSecondary;
-use crate::page_hashes::{Differences, RangeSearch, SearchStep};
-use coffer_state_machine::{Command, DrCommand, DrState, Op, PageId, PageSum};
+use crate::page_hashes::{Differences, RangeSearch, SearchStep, count_used};
+use coffer_state_machine::{Command, DrCommand, DrState, Op, PAGES, PageId, PageSum};
 use coffer_types::limits::{BATCH_OPS_MAX, FRAME_BYTES_MAX};
 use coffer_types::{Generation, Position, RowKey, Scope, SetId, Timestamp};
 
@@ -61,11 +61,19 @@ pub struct SyncTarget {
     pub generation: Generation,
     /// Of a DR primary: its state besides rows.
     pub state: Option<Box<DrState>>,
+    /// Number of its pages with shared rows; zero if it is unknown.
+    pub used_pages: usize,
 }
 
 impl SyncTarget {
     fn scopes(&self) -> VecDeque<Scope> {
         if self.state.is_some() { Scope::ALL.into() } else { [Scope::Shared].into() }
+    }
+
+    /// Reports whether a copy with these sums of shared rows lacks nearly all of many pages. A search would cost it four round trips and a
+    /// megabyte of hashes, only to leave out pages that are empty.
+    fn needs_all_pages(&self, own_sums: &[PageSum]) -> bool {
+        self.used_pages >= PAGES / 4 && count_used(own_sums) <= self.used_pages / 64
     }
 
     /// The command that repairs rows. The last one sets the position.
@@ -150,6 +158,9 @@ impl Resync {
 
     /// Handles this cluster's page hashes.
     pub fn own_sums(&mut self, pages: Vec<PageSum>, out: &mut Vec<ResyncAction>) {
+        if self.scope == Scope::Shared && self.target.needs_all_pages(&pages) {
+            return self.differing((0..=u16::MAX).map(PageId).collect(), out);
+        }
         let hashes = self.search.begin(pages);
         out.push(ResyncAction::Send(FromSecondary::ComparePages { scope: self.scope, hashes }));
     }
@@ -298,7 +309,24 @@ mod tests {
     type Rows = BTreeMap<String, Bytes>;
 
     fn target() -> SyncTarget {
-        SyncTarget { position: Position::default(), set: SetId::new("set"), generation: Generation(1), state: None }
+        SyncTarget { position: Position::default(), set: SetId::new("set"), generation: Generation(1), state: None, used_pages: 0 }
+    }
+
+    #[test]
+    fn only_a_first_copy_of_many_pages_fetches_them_without_a_search() {
+        let first_message = |own_pages: usize, used_pages: usize| {
+            let (mut sums, mut needs) = (vec![PageSum::default(); PAGES], Vec::new());
+            sums[..own_pages].fill(PageSum([1; 32]));
+            let mut resync = Resync::begin(SyncTarget { used_pages, ..target() }, [PageId(7)].into(), &mut Vec::new());
+            resync.own_sums(sums, &mut needs);
+            match needs.remove(0) {
+                ResyncAction::Send(FromSecondary::FetchPages { pages, .. }) => Some((pages[0], resync.progress().pages_total)),
+                _ => None,
+            }
+        };
+        assert_eq!(first_message(20, PAGES / 4), Some((PageId(7), PAGES)));
+        assert_eq!(first_message(20, PAGES / 8), None, "most pages are empty");
+        assert_eq!(first_message(PAGES / 2, PAGES), None, "an interrupted copy continues");
     }
 
     fn sums(rows: &Rows) -> BTreeMap<PageId, PageSum> {
