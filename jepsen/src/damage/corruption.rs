@@ -45,7 +45,7 @@ impl Class {
             () if text.contains("snapshot") => Self::Snapshot,
             () if text.starts_with("raft/log/") => Self::Log,
             () if text.starts_with("raft/") => Self::Mark,
-            () if name.ends_with(".sst") => Self::Table,
+            () if name.ends_with(".sst") || name.ends_with(".blob") => Self::Table,
             () if text.starts_with("state/") => Self::Index,
             () => Self::Identity,
         })

@@ -27,7 +27,7 @@ impl<'s> LoggedStore<'s> {
         Self { store, at: 0 }
     }
     /// Makes the cluster a primary, so that its records are retained.
-    fn primary(store: &'s dyn StateStore) -> Self {
+    pub(super) fn primary(store: &'s dyn StateStore) -> Self {
         let mut driven = Self::new(store);
         driven.run(Command::SetRole { role: primary(), batch: Batch::default() });
         driven
@@ -46,7 +46,7 @@ impl<'s> LoggedStore<'s> {
     fn run(&mut self, command: Command) -> ApplyOutcome {
         self.run_all(&[command]).remove(0)
     }
-    fn write(&mut self, ops: Vec<Op>) -> ApplyOutcome {
+    pub(super) fn write(&mut self, ops: Vec<Op>) -> ApplyOutcome {
         self.run(write(ops))
     }
     pub(super) fn put(&mut self, key: RowKey, value: &'static str) {

@@ -183,8 +183,11 @@ impl StateStore for RocksStore {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
     use crate::contract::LoggedStore;
+    use coffer_state_machine::Op;
     use coffer_types::KeyPrefix;
 
     #[test]
@@ -201,6 +204,36 @@ mod tests {
 
         let store = RocksStore::open(RocksOptions::new(folder.path())).unwrap();
         assert_eq!(store.reader().list(&prefix, None, 10).unwrap(), [key.path]);
+    }
+
+    #[test]
+    fn files_of_records_are_written_once_and_deleted_when_they_are_trimmed() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = RocksStore::open(RocksOptions::new(folder.path().join("state"))).unwrap();
+        let (database, mut log) = (store.now().at.database.clone(), LoggedStore::primary(&store));
+        let files = || {
+            let paths = std::fs::read_dir(database.folder.path()).unwrap().map(|entry| entry.unwrap().path());
+            BTreeSet::from_iter(paths.filter(|path| path.extension().is_some_and(|extension| extension == "blob")))
+        };
+        for byte in 0..3 {
+            log.write(vec![Op::Put { key: RowKey::shared("a"), value: vec![byte; 1000].into() }]);
+            store.flush().unwrap();
+        }
+        let (written, last) = (files(), store.positions().performance.wal);
+        let records = store.records(WalLog::Performance, WalIndex(last.0 - 2), usize::MAX).unwrap().unwrap();
+        assert_eq!((written.len(), records.len()), (3, 2));
+
+        store.trim_records(WalLog::Performance, WalIndex(last.0 - 2)).unwrap();
+        store.flush().unwrap();
+        database.db.compact_range_cf(Family::Wal.handle(&database.db), None::<&[u8]>, None::<&[u8]>);
+        assert!(files().iter().eq(written.iter().skip(1)), "{:?}", files());
+
+        // A node of another release opens a snapshot with its own options.
+        let checkpoint = folder.path().join("checkpoint");
+        store.checkpoint(&checkpoint).unwrap();
+        let other = rocksdb::DB::open_cf_for_read_only(&rocksdb::Options::default(), checkpoint, ["wal"], false).unwrap();
+        let row = other.get_cf(Family::Wal.handle(&other), families::wal_key(WalLog::Performance, last)).unwrap().unwrap();
+        assert_eq!(families::decode_record(row).unwrap().1, records[1]);
     }
 
     #[test]

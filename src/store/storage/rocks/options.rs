@@ -12,6 +12,9 @@ use coffer_state_machine::PAGES;
 /// Most memtables of a column family, including those that wait for a flush.
 pub(super) const MEMTABLES_MAX: u8 = 4;
 
+/// A smaller record is stored with its key, because a reference to it would be almost as large.
+const BLOB_BYTES_MIN: u64 = 256;
+
 /// Folder and memory limits of the state.
 #[derive(Clone, Debug)]
 pub struct RocksOptions {
@@ -98,6 +101,12 @@ pub(super) fn family(family: Family, options: &RocksOptions, cache: &Cache, stag
     rocks.set_level_zero_file_num_compaction_trigger(8);
     rocks.set_level_zero_slowdown_writes_trigger(32);
     rocks.set_level_zero_stop_writes_trigger(48);
+    if family == Family::Wal {
+        // Records go to append-only files, which are deleted once all their records are trimmed. Otherwise each trim would make the next
+        // compaction rewrite the retained ones.
+        rocks.set_enable_blob_files(true);
+        rocks.set_min_blob_size(BLOB_BYTES_MIN);
+    }
     if let Some(bytes) = family.prefix_bytes() {
         rocks.set_prefix_extractor(SliceTransform::create_fixed_prefix(bytes));
     }
