@@ -50,7 +50,7 @@ pub use namespace::{Namespace, NamespaceId, is_in_namespaces};
 pub use number::to_f64;
 pub use path::{ApiPath, PathError};
 pub use position::{Generation, HistoryHash, Index, Position, Revision, Term, WalIndex};
-pub use secret::Secret;
+pub use secret::{Erase, Secret};
 pub use time::{Clock, SystemClock, Timestamp, Ttl, TtlError, go_duration};
 pub use url_credentials::{split_credentials, without_credentials};
 pub use version::{API_VERSION, ENTERPRISE_API_VERSION, MISSING_FEATURE, build_date, is_release, release, set_build};
