@@ -1,11 +1,12 @@
 //! Base64 with the rules and error texts of Go's standard library, which clients expect.
 
+use std::sync::LazyLock;
+
 use base64::Engine as _;
-use base64::alphabet::STANDARD;
-use base64::engine::{GeneralPurpose, GeneralPurposeConfig};
+use base64::engine::{GeneralPurposeConfig, Simd};
 
 /// Requires padding; ignores trailing bits.
-const LENIENT: GeneralPurpose = GeneralPurpose::new(&STANDARD, GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true));
+static LENIENT: LazyLock<Simd> = LazyLock::new(|| Simd::standard(GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true)));
 
 /// Invalid base64, with the offset of the first invalid byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -15,6 +16,14 @@ pub struct BadBase64(pub usize);
 /// Encodes bytes, with padding.
 pub fn encode(bytes: &[u8]) -> String {
     LENIENT.encode(bytes)
+}
+
+/// Returns `prefix`, followed by the encoded bytes.
+pub fn encode_after(prefix: &str, bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(prefix.len() + bytes.len().div_ceil(3) * 4);
+    text.push_str(prefix);
+    LENIENT.encode_string(bytes, &mut text);
+    text
 }
 
 /// Decodes `text`. Ignores line breaks, which some tools insert.
@@ -96,6 +105,9 @@ mod tests {
         ] {
             assert_eq!(decode(text).as_deref(), expected.as_ref().map(|bytes| *bytes), "{text:?}");
         }
+        let long = "QUJD".repeat(40);
+        assert_eq!(decode(&format!("{long}!{long}!!!")), Err(BadBase64(160)));
+        assert_eq!(encode_after("a:", &decode(&long).unwrap()), format!("a:{long}"));
         assert_eq!(BadBase64(3).to_string(), "illegal base64 data at input byte 3");
         assert_eq!(encode(b"hello"), "aGVsbG8=");
     }

@@ -151,6 +151,13 @@ impl<'b> Batch<'b> {
     }
 }
 
+/// Returns the result of an item, with capacity for its reference.
+pub(super) fn result_of<const N: usize>(fields: [(&str, Value); N]) -> Map<String, Value> {
+    let mut result = Map::with_capacity(N + 1);
+    result.extend(fields.map(|(name, value)| (name.to_owned(), value)));
+    result
+}
+
 /// No fields beside an error.
 pub(super) fn no_fields() -> Value {
     json!({})

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
-use super::batch::{Batch, Item, PartialFailureMode, no_fields};
+use super::batch::{Batch, Item, PartialFailureMode, no_fields, result_of};
 use super::cipher::{self, AeadInputs};
 use super::key_type::KeyType;
 use super::open_keys::{OpenKey, OpenVersion, VersionCipher};
@@ -13,7 +13,7 @@ use super::rsa::PaddingScheme;
 use super::transit_key::TransitKey;
 use super::{Transit, key_name, manage, managed, settings};
 use coffer_crypto::Entropy;
-use coffer_crypto::entropy::random_secret;
+use coffer_crypto::entropy::{DerivedEntropy, random_secret};
 use coffer_sdk::managed_key::{KeyOperation, ManagedKeys};
 use coffer_sdk::toolkit::run_cpu_bound;
 use coffer_sdk::{Call, EngineError, Operation, Reply, Storage, base64};
@@ -93,14 +93,11 @@ impl ToEncrypt {
 }
 
 fn ciphertext_fields(version: u32, ciphertext: &[u8]) -> Map<String, Value> {
-    Map::from_iter([
-        ("ciphertext".to_owned(), payload_format::write(version, ciphertext).into()),
-        ("key_version".to_owned(), version.into()),
-    ])
+    result_of([("ciphertext", payload_format::write(version, ciphertext).into()), ("key_version", version.into())])
 }
 
 fn plaintext_fields(plaintext: Secret<Vec<u8>>) -> Map<String, Value> {
-    Map::from_iter([("plaintext".to_owned(), base64::encode(plaintext.expose()).into())])
+    result_of([("plaintext", base64::encode(plaintext.expose()).into())])
 }
 
 /// An item to decrypt.
@@ -194,6 +191,14 @@ fn to_decrypt(key: &Arc<OpenKey>, (item, at): (Item<'_>, usize), storage: &mut S
     })
 }
 
+/// Returns the source of nonces. A batch calls the system once, because that call costs more than an encryption.
+fn nonces_for(batch: &Batch<'_>, call: &Call<'_>) -> Arc<dyn Entropy> {
+    if batch.is_single {
+        return call.mount.entropy.clone();
+    }
+    Arc::new(DerivedEntropy::new(&random_secret(call.mount.entropy.as_ref(), 32), "transit nonces"))
+}
+
 /// Returns the items of a request. Padding schemes apply to single items, as in Vault.
 fn batch_of<'c>(call: &'c Call<'_>) -> Result<Batch<'c>, EngineError> {
     let is_pkcs1 = |(name, value): (&String, &Value)| name.ends_with("padding_scheme") && value == "pkcs1v15";
@@ -221,7 +226,7 @@ pub(super) async fn encrypt(engine: &Transit, call: &Call<'_>, storage: &mut Sto
         }
         None => return Err(EngineError::invalid(NO_KEY)),
     };
-    let (mut jobs, entropy) = (Vec::with_capacity(batch.items.len()), &call.mount.entropy);
+    let (mut jobs, entropy) = (Vec::with_capacity(batch.items.len()), &nonces_for(&batch, call));
     for (at, item) in batch.items.iter().enumerate() {
         let text = item.bytes("plaintext").and_then(|text| text.ok_or_else(|| EngineError::invalid("missing plaintext to encrypt")));
         jobs.push(text.and_then(|text| to_encrypt(&key, (*item, at), text, entropy, storage)));
@@ -251,7 +256,7 @@ pub(super) async fn decrypt(engine: &Transit, call: &Call<'_>, storage: &mut Sto
 pub(super) async fn rewrap(engine: &Transit, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let batch = batch_of(call)?;
     let key = engine.keys.open(storage, key_name(call)?)?.ok_or_else(|| EngineError::invalid(NO_KEY))?;
-    let (mut jobs, entropy) = (Vec::with_capacity(batch.items.len()), &call.mount.entropy);
+    let (mut jobs, entropy) = (Vec::with_capacity(batch.items.len()), &nonces_for(&batch, call));
     for (at, item) in batch.items.iter().enumerate() {
         jobs.push(to_decrypt(&key, (*item, at), storage).and_then(|old| {
             let new = to_encrypt(&key, (*item, at), Secret::default(), entropy, storage)?;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
-use super::batch::{Batch, Item, PartialFailureMode, no_fields};
+use super::batch::{Batch, Item, PartialFailureMode, no_fields, result_of};
 use super::open_keys::{OpenKey, OpenVersion};
 use super::payload_format::{self, PayloadKind};
 use super::sign::{self, input_of, named_hash};
@@ -29,12 +29,12 @@ impl Job {
     fn make(self) -> Result<Map<String, Value>, EngineError> {
         let (number, version) = &self.version;
         let code = self.hash.hmac(&version.material.hmac_key, self.input.expose());
-        Ok(Map::from_iter([("hmac".to_owned(), payload_format::write(*number, &code).into())]))
+        Ok(result_of([("hmac", payload_format::write(*number, &code).into())]))
     }
 
     fn check(self) -> Result<Map<String, Value>, EngineError> {
         let code = self.hash.hmac(&self.version.1.material.hmac_key, self.input.expose());
-        Ok(Map::from_iter([("valid".to_owned(), self.given.ct_eq(&code).into())]))
+        Ok(result_of([("valid", self.given.ct_eq(&code).into())]))
     }
 }
 

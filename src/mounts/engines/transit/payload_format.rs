@@ -14,7 +14,7 @@ pub(super) enum PayloadKind {
 const PREFIX: &str = "vault:v";
 
 pub(super) fn write(version: u32, bytes: &[u8]) -> String {
-    format!("{PREFIX}{version}:{}", base64::encode(bytes))
+    base64::encode_after(&write_encoded(version, ""), bytes)
 }
 
 /// Formats a payload that is encoded already.

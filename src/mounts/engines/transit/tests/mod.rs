@@ -131,6 +131,18 @@ async fn large_batches_keep_their_order() {
     assert_eq!(back, texts);
 }
 
+#[tokio::test]
+async fn each_item_of_each_batch_has_its_own_nonce() {
+    let mut harness = Harness::new(&KIND, &[]);
+    write(&mut harness, "keys/k", json!({})).await;
+    let mut ciphertexts = std::collections::BTreeSet::new();
+    for _ in 0..2 {
+        let encrypted = write(&mut harness, "encrypt/k", json!({ "batch_input": vec![json!({ "plaintext": "YQ==" }); 100] })).await;
+        ciphertexts.extend(encrypted["batch_results"].as_array().unwrap().iter().map(|item| item["ciphertext"].to_string()));
+    }
+    assert_eq!(ciphertexts.len(), 200);
+}
+
 #[test]
 fn names_are_parts_of_paths() {
     for (name, expected) in [("a", true), ("a-b.c_D9", true), ("", false), ("-a", false), ("a.", false), ("a/b", false), ("é", false)] {
