@@ -215,6 +215,13 @@ mod tests {
                 || core.pipeline.preparer.identities.entity("e").unwrap().unwrap().entity.name.clone(),
             ),
             case(
+                "names of entities",
+                |txn, n| {
+                    txn.put_json(identity_keys::entity("f"), &EntityRow { id: "f".into(), name: n.to_string(), ..EntityRow::default() })
+                },
+                move || core.pipeline.preparer.identities.peek_name(&mut begin(), "f").unwrap().unwrap(),
+            ),
+            case(
                 "login enforcements",
                 |txn, n| {
                     let rule = LoginEnforcement { id: n.to_string(), auth_method_types: vec!["a".into()], ..LoginEnforcement::default() };
@@ -316,10 +323,10 @@ mod tests {
         for case in &cases {
             apply(&test, case, 1);
             let first = (case.read)();
-            // Without cache invalidation, a cached value is outdated. Tokens are compared by revision.
+            // Without cache invalidation, a cached value is outdated. Parsed rows are compared by revision.
             test.node.raft.watch(Weak::<CacheRegistry>::new());
             apply(&test, case, 2);
-            assert_eq!((case.read)() == first, case.name != "tokens", "{} caches the value", case.name);
+            assert_eq!((case.read)() == first, !["tokens", "names of entities"].contains(&case.name), "{} caches the value", case.name);
             core.replaced();
             let second = (case.read)();
             assert_ne!(second, first, "{} after the state was replaced", case.name);

@@ -29,7 +29,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ParsedRows<T> {
         Self { rows: RowCache::new(&ctx.caches, name, [], |_, _| {}), ctx }
     }
 
-    /// Returns the row at `key`, as `txn` reads it. `txn` must read the state of this node, because a snapshot has other revisions.
+    /// Returns the row at `key`, as `txn` reads it.
     ///
     /// # Errors
     /// If storage cannot be read, or the row is damaged.

@@ -159,7 +159,8 @@ impl LoadedSnapshots {
         let loaded = self.one().clone().filter(|loaded| loaded.id == id && loaded.expires > self.ctx.now());
         let loaded = loaded.ok_or_else(|| EngineError::invalid(text))?;
         let reader: Arc<dyn ReadView> = loaded.store.as_ref().map(|store| store.reader()).ok_or_else(|| EngineError::invalid(text))?;
-        Ok(Txn::new(reader, loaded.keyring.clone(), self.ctx.entropy.clone()))
+        // Its revisions may be those of other values in this node's caches.
+        Ok(Txn::new(reader, loaded.keyring.clone(), self.ctx.entropy.clone()).fork_uncached())
     }
 }
 

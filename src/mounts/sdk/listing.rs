@@ -3,7 +3,7 @@
 //! An endpoint that declares these fields selects its page itself. For all others, the core cuts the page out of the reply, so a handler
 //! may return more names than the page has.
 
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use super::{Body, Call, EngineError, Field, FieldType, Page, Reply, Storage};
 
@@ -39,8 +39,8 @@ impl Reply {
         if key_info.is_empty() {
             return Self::not_found();
         }
-        let keys: Vec<&String> = key_info.keys().collect();
-        Self::json(json!({ "keys": keys, "key_info": key_info }))
+        let keys = key_info.keys().map(String::as_str).collect();
+        Self::data(Map::from_iter([("keys".to_owned(), keys), ("key_info".to_owned(), Value::Object(key_info))]))
     }
 
     /// Reduces a listing to `page`, in byte order.

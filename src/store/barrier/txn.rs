@@ -176,8 +176,13 @@ impl Txn {
     /// # Errors
     /// As [`Self::get_json`].
     pub fn peek_json<T: DeserializeOwned>(&mut self, key: &RowKey) -> Result<Option<T>, BarrierError> {
+        self.peek(key, |txn| txn.get_json(key))
+    }
+
+    /// Runs `read`, whose read of `key` is no precondition.
+    pub fn peek<T>(&mut self, key: &RowKey, read: impl FnOnce(&mut Self) -> T) -> T {
         let had_precondition = self.read.contains_key(key);
-        let value = self.get_json(key);
+        let value = read(self);
         if !had_precondition {
             self.read.remove(key);
         }
@@ -340,7 +345,11 @@ impl Txn {
     /// Starts an empty transaction with the same keys on `reader`.
     #[must_use]
     pub fn fork_on(&self, reader: Arc<dyn ReadView>) -> Self {
-        Self { is_shared_only: self.is_shared_only, ..Self::new(reader, self.keyring.clone(), self.entropy.clone()) }
+        Self {
+            is_shared_only: self.is_shared_only,
+            is_uncached: self.is_uncached,
+            ..Self::new(reader, self.keyring.clone(), self.entropy.clone())
+        }
     }
 
     /// Reports whether `fork` has read a row that this transaction writes.

@@ -19,17 +19,28 @@ mod tests;
 use std::fmt;
 use std::sync::Arc;
 
+use serde::Deserialize;
+
 pub use login::{Login, MatchedEntity};
 pub use resolve::{ResolvedEntity, find_entity, resolve};
 
-use crate::base::{NodeContext, RowCache, RowSet, identity_keys};
+use crate::base::{NodeContext, ParsedRows, RowCache, RowSet, identity_keys};
 use cache::EntityCache;
+use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::{Caller, EngineError};
 
 /// Reads and caches entities with their groups.
 pub struct IdentityStore {
     ctx: Arc<NodeContext>,
     cache: RowCache<EntityCache>,
+    names: ParsedRows<EntityName>,
+}
+
+/// The part of an [entity's row](rows::EntityRow) that listings show.
+#[derive(Deserialize)]
+struct EntityName {
+    #[serde(default)]
+    name: String,
 }
 
 impl fmt::Debug for IdentityStore {
@@ -42,7 +53,17 @@ impl IdentityStore {
     /// Creates an empty cache.
     pub fn new(ctx: Arc<NodeContext>) -> Self {
         let rows = identity_keys::resolved().map(RowSet::from);
-        Self { cache: RowCache::new(&ctx.caches, "entities", rows, EntityCache::invalidate), ctx }
+        let cache = RowCache::new(&ctx.caches, "entities", rows, EntityCache::invalidate);
+        Self { cache, names: ParsedRows::new(ctx.clone(), "names of entities"), ctx }
+    }
+
+    /// Returns the name of the entity `id` in the view of `txn`, without a precondition.
+    ///
+    /// # Errors
+    /// If storage cannot be read.
+    pub fn peek_name(&self, txn: &mut Txn, id: &str) -> Result<Option<String>, BarrierError> {
+        let key = identity_keys::entity(id);
+        Ok(txn.peek(&key, |txn| self.names.get(txn, &key))?.map(|row| row.name.clone()))
     }
 
     /// Returns the entity `id`, or the one that it was merged into. Reads committed rows, not those of a transaction, so that outdated data

@@ -192,13 +192,13 @@ impl EntityApi {
     }
 
     fn list(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-        let mut key_info = Map::new();
         let namespace = &call.mount.namespace.id;
         let ids = page_below(txn, &keys::entities(namespace), &call.page()?)?;
+        let mut key_info = Map::with_capacity(ids.len());
         let mut aliases = aliases_of_page(txn, namespace, &ids)?;
         for id in ids {
-            let Some(row) = txn.peek_json::<EntityRow>(&keys::entity(&id))? else { continue };
-            let mut info = object(json!({ "name": row.name }));
+            let Some(name) = self.0.identities.peek_name(txn, &id)? else { continue };
+            let mut info = Map::from_iter([("name".to_owned(), name.into())]);
             if let Some(aliases) = aliases.remove(&id) {
                 info.insert("aliases".to_owned(), aliases.iter().map(|alias| self.0.alias_info(alias)).collect());
             }
