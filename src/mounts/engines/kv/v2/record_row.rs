@@ -85,17 +85,27 @@ struct Attributions {
 pub(super) trait LoadedAttribution: Clone + Default + DeserializeOwned {
     /// Returns those of a row; `None` if it is damaged.
     fn all_in(row: &[u8]) -> Option<Vec<Self>>;
+    /// Returns one of `all`; `None` if the row is damaged.
+    fn at(all: &[Self], index: u64) -> Option<Self>;
 }
 
 impl LoadedAttribution for Attribution {
     fn all_in(row: &[u8]) -> Option<Vec<Self>> {
         Some(Attributions::decode(row).ok()?.all)
     }
+
+    fn at(all: &[Self], index: u64) -> Option<Self> {
+        all.get(usize::try_from(index).ok()?).cloned()
+    }
 }
 
 impl LoadedAttribution for IgnoredAny {
     fn all_in(_: &[u8]) -> Option<Vec<Self>> {
         Some(Vec::new())
+    }
+
+    fn at(_: &[Self], _: u64) -> Option<Self> {
+        Some(Self)
     }
 }
 
@@ -146,12 +156,12 @@ pub(super) fn decode<A: LoadedAttribution>(bytes: &[u8]) -> Option<KeyRecord<A>>
         return serde_json::from_slice(bytes).ok();
     }
     let (row, attributions) = (RecordRow::decode(bytes).ok()?, A::all_in(bytes)?);
-    let attribution = |index: Option<u64>| attributions.get(usize::try_from(index?).ok()?).cloned();
+    let attribution = |index: Option<u64>| index.map_or(Some(None), |index| A::at(&attributions, index).map(Some));
     let (mut versions, mut next_number) = (BTreeMap::new(), 0_u64);
     for VersionRow { gap, created_ms, deletion_ms, deleted, destroyed, created_by, deleted_by } in row.versions {
         let number = next_number.checked_add(gap)?;
         next_number = number.saturating_add(1);
-        let (created_by, deleted_by) = (attribution(created_by), attribution(deleted_by));
+        let (created_by, deleted_by) = (attribution(created_by)?, attribution(deleted_by)?);
         versions.insert(number, Version { created_ms, deletion_ms, deleted, destroyed, created_by, deleted_by });
     }
     Some(KeyRecord {
@@ -169,7 +179,7 @@ pub(super) fn decode<A: LoadedAttribution>(bytes: &[u8]) -> Option<KeyRecord<A>>
         custom_metadata: row.custom_metadata.map(|metadata| metadata.entries),
         versions,
         first_is_plain: row.first_is_plain,
-        last_updated_by: attribution(row.last_updated_by),
+        last_updated_by: attribution(row.last_updated_by)?,
         last_change: None,
     })
 }
@@ -215,6 +225,12 @@ mod tests {
                 assert!(decode::<IgnoredAny>(&row).unwrap().versions.keys().eq(record.versions.keys()));
             }
         }
+    }
+
+    #[test]
+    fn a_row_that_lacks_an_attribution_is_damaged() {
+        let row = RecordRow { last_updated_by: Some(0), ..RecordRow::default() }.encode_to_vec();
+        assert_eq!(decode::<Attribution>(&row), None);
     }
 
     #[test]
