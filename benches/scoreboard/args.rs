@@ -13,8 +13,8 @@ Examples:
   make bench ARGS=--publish                         the run of a release, about half an hour; then `make docs`";
 
 /// The metrics by which a user chooses or sizes Coffer.
-const PUBLISHED_METRICS: [&str; 10] =
-    ["kv-write", "kv-latency", "kv-disk", "lag", "failover", "growth", "headline", "peer-lag", "recommended", "distant-write"];
+const PUBLISHED_METRICS: [&str; 11] =
+    ["kv-write", "kv-latency", "kv-disk", "lag", "failover", "growth", "headline", "peer-lag", "recommended", "distant-write", "fan-out"];
 const PUBLISHED_FOLDER: &str = "benches/results";
 
 /// Compares Coffer with Vault, OpenBao and etcd. Prints the scoreboard and saves it.

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+use coffer_testkit::Postgres;
+
 /// Address of a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Target {
@@ -17,6 +19,10 @@ pub enum Target {
 }
 
 impl Target {
+    pub fn of(server: &Postgres) -> Self {
+        Self::Postgres { address: format!("127.0.0.1:{}", server.port), password: Postgres::PASSWORD.into() }
+    }
+
     pub fn address(&self) -> &str {
         match self {
             Self::Vault { address, .. } | Self::Etcd { address } | Self::Postgres { address, .. } => address,

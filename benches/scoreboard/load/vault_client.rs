@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::clients::{Failure, StoredSecret};
-use super::http_client::HttpClient;
+use super::http_client::{HttpClient, HttpResponse};
 use super::plan::{Plan, Tls, Work};
 use super::tls::Dialer;
 use crate::cluster::vault::MOUNT;
@@ -27,6 +27,7 @@ struct Template {
 pub const KEY_DIGITS: usize = 8;
 pub const ATTEMPT_DIGITS: usize = 12;
 
+const REASON_BYTES_MAX: usize = 120;
 const KEY_PLACEHOLDER: &str = "KKKKKKKK";
 const ATTEMPT_PLACEHOLDER: &str = "AAAAAAAAAAAA";
 
@@ -59,14 +60,14 @@ impl VaultClient {
     pub async fn write(&mut self, key: u32, attempt: u64) -> Result<(), Failure> {
         self.write.key(key);
         self.write.attempt(attempt);
-        check_status(self.http.exchange(&self.write.bytes).await?.status)
+        check_status(&self.http.exchange(&self.write.bytes).await?)
     }
 
     /// Reads a key. Checks only that the response is long enough to contain the value.
     pub async fn touch(&mut self, key: u32, value_bytes: usize) -> Result<(), Failure> {
         self.read.key(key);
         let response = self.http.exchange(&self.read.bytes).await?;
-        check_status(response.status)?;
+        check_status(&response)?;
         if response.body.len() < value_bytes { Err(Failure::Answer("short answer".into())) } else { Ok(()) }
     }
 
@@ -76,7 +77,7 @@ impl VaultClient {
         if response.status == 404 {
             return Ok(None);
         }
-        check_status(response.status)?;
+        check_status(&response)?;
         let body: Value = serde_json::from_slice(response.body).map_err(|_| Failure::Answer("no JSON".into()))?;
         let value = body["data"]["data"]["value"].as_str().unwrap_or_default();
         let attempt = value.get(..ATTEMPT_DIGITS).and_then(|digits| digits.parse().ok());
@@ -87,12 +88,17 @@ impl VaultClient {
 
     /// Sends the request of the plan.
     pub async fn call(&mut self) -> Result<(), Failure> {
-        check_status(self.http.exchange(&self.call).await?.status)
+        check_status(&self.http.exchange(&self.call).await?)
     }
 }
 
-fn check_status(status: u16) -> Result<(), Failure> {
-    if (200..300).contains(&status) { Ok(()) } else { Err(Failure::Answer(format!("status {status}"))) }
+fn check_status(HttpResponse { status, body }: &HttpResponse<'_>) -> Result<(), Failure> {
+    if (200..300).contains(status) {
+        return Ok(());
+    }
+    // Failures are counted by their text, so it ends before ids and keys.
+    let start = String::from_utf8_lossy(&body[..body.len().min(REASON_BYTES_MAX)]);
+    Err(Failure::Answer(format!("status {status}: {start}")))
 }
 
 impl Template {

@@ -16,7 +16,7 @@ use crate::load::plan::{LoadModel, Plan, Target, Work};
 use crate::load::postgres_client::SCHEMA;
 use crate::metric::Metric;
 use crate::result::{CaseRun, Measurement, MetricResult, Plot, Series, TableRow};
-use crate::rounds::{Rounds, slowly};
+use crate::rounds::{Rounds, catch_panic, slowly};
 use crate::stage::BenchContext;
 use coffer_testkit::Postgres;
 use coffer_testkit::cluster::performance;
@@ -29,6 +29,8 @@ const LOGIN: &str = "login at a secondary";
 const FORWARDED_WRITE: &str = "write at a secondary";
 /// A standby of PostgreSQL refuses writes.
 const WRITE: &str = "write at the primary";
+/// Shares its messages with no other write.
+const LONE_WRITE: &str = "write of one client at the primary";
 
 pub struct FanOut;
 
@@ -43,14 +45,18 @@ impl Metric for FanOut {
         "Cost of a request for a primary with many secondaries; 64 connections"
     }
     fn run(&self, stage: &BenchContext) -> anyhow::Result<MetricResult> {
-        let counts: &[u32] = if stage.settings.quick { &[1, 8] } else { &[1, 8, 32, 100] };
+        let counts: &[u32] = if stage.settings.quick { &[1, 32] } else { &[1, 8, 32, 100] };
         let rounds = slowly(stage, &SYSTEMS, |system| {
             let measure = if system == System::Postgres { measure_postgres } else { measure_coffer };
-            Ok(counts.iter().map(|count| measure(stage, *count)).collect::<anyhow::Result<Vec<_>>>()?.concat())
+            // A size that fails leaves the results of the others.
+            let void = |error| vec![CaseRun { system: system.name().into(), void: Some(format!("{error:#}")), ..CaseRun::default() }];
+            Ok(counts.iter().flat_map(|count| catch_panic(|| measure(stage, *count)).unwrap_or_else(void)).collect())
         })?;
         let mut lines = Vec::new();
         for &count in counts {
-            for (work, peers) in [(READ, &SYSTEMS[1..]), (LOGIN, &[]), (FORWARDED_WRITE, &[]), (WRITE, &SYSTEMS[1..])] {
+            for (work, peers) in
+                [(READ, &SYSTEMS[1..]), (LOGIN, &[]), (FORWARDED_WRITE, &[]), (WRITE, &SYSTEMS[1..]), (LONE_WRITE, &SYSTEMS[1..])]
+            {
                 let case = case(work, count);
                 lines.extend([rounds.line(&case, COST, COST, false, peers), rounds.line(&case, RATE, RATE, true, peers).context()]);
             }
@@ -91,8 +97,8 @@ fn plot(rounds: &Rounds, counts: &[u32]) -> Plot {
     }
 }
 
-fn plan(stage: &BenchContext, target: Target, work: Work) -> Plan {
-    Plan { work, keys: KEYS, ..stage.write_plan(target, LoadModel::Closed, CLIENTS) }
+fn plan(stage: &BenchContext, name: &str, target: Target, work: Work) -> Plan {
+    Plan { work, keys: KEYS, ..stage.write_plan(target, LoadModel::Closed, if name == LONE_WRITE { 1 } else { CLIENTS }) }
 }
 
 /// Starts a new primary, so that secondaries have no data to copy.
@@ -118,15 +124,19 @@ fn measure_coffer(stage: &BenchContext, count: u32) -> anyhow::Result<Vec<CaseRu
     let first = &secondaries[0];
     let measure = |(name, site, work): (&str, &VaultCluster, Work)| {
         stage.show_progress(&case(name, count));
-        cost::measure(&case(name, count), plan(stage, site.target()?, work), primary.pids()[0], settle)
+        cost::measure(&case(name, count), plan(stage, name, site.target()?, work), primary.pids()[0], settle)
     };
-    let cases = [(READ, first, Work::Read), (LOGIN, first, login), (FORWARDED_WRITE, first, Work::Write), (WRITE, &primary, Work::Write)];
+    let cases = [
+        (READ, first, Work::Read),
+        (LOGIN, first, login),
+        (FORWARDED_WRITE, first, Work::Write),
+        (WRITE, &primary, Work::Write),
+        (LONE_WRITE, &primary, Work::Write),
+    ];
     cases.into_iter().map(measure).collect()
 }
 
 fn measure_postgres(stage: &BenchContext, count: u32) -> anyhow::Result<Vec<CaseRun>> {
-    let target =
-        |server: &Postgres| Target::Postgres { address: format!("127.0.0.1:{}", server.port), password: Postgres::PASSWORD.into() };
     let primary = Postgres::start_durable();
     let sql = |statement: &str| primary.sql(statement).map_err(anyhow::Error::msg);
     sql(SCHEMA)?;
@@ -134,7 +144,7 @@ fn measure_postgres(stage: &BenchContext, count: u32) -> anyhow::Result<Vec<Case
     let standbys = Vec::from_iter(Postgres::start_standbys_of(primary.port).take(count as usize));
     sql("ALTER SYSTEM SET synchronous_standby_names = 'ANY 1 (*)'")?;
     sql("SELECT pg_reload_conf()")?;
-    fill(target(&primary), CLIENTS, KEYS, stage.settings.value_bytes)?;
+    fill(Target::of(&primary), CLIENTS, KEYS, stage.settings.value_bytes)?;
     let settle = || {
         let caught_up = || sql("SELECT count(*) FROM pg_stat_replication WHERE replay_lsn = pg_current_wal_flush_lsn()").ok()?.parse().ok();
         wait_for("all standbys to catch up", LONG, || (caught_up() == Some(count)).then_some(()))
@@ -142,10 +152,13 @@ fn measure_postgres(stage: &BenchContext, count: u32) -> anyhow::Result<Vec<Case
     settle()?;
     let pid = primary.pid().context("PostgreSQL has stopped")?;
     let measure = |(name, server, work): (&str, &Postgres, Work)| {
-        let run = cost::measure(&case(name, count), plan(stage, target(server), work), pid, settle)?;
+        let run = cost::measure(&case(name, count), plan(stage, name, Target::of(server), work), pid, settle)?;
         Ok(CaseRun { system: System::Postgres.name().into(), ..run })
     };
-    [(READ, &standbys[0], Work::Read), (WRITE, &primary, Work::Write)].into_iter().map(measure).collect()
+    [(READ, &standbys[0], Work::Read), (WRITE, &primary, Work::Write), (LONE_WRITE, &primary, Work::Write)]
+        .into_iter()
+        .map(measure)
+        .collect()
 }
 
 fn wait_until_equal(primary: &VaultCluster, secondaries: &[VaultCluster]) -> anyhow::Result<()> {

@@ -1,6 +1,7 @@
 //! All metrics, sorted by number. To add one, create a file here and add it to [`all`].
 
 mod applications;
+mod breadth;
 mod bulk;
 mod certificates;
 mod cliffs;
@@ -56,5 +57,6 @@ pub fn all() -> Vec<Box<dyn Metric>> {
         Box::new(distant_write::DistantWrite),
         Box::new(steady_sites::SteadySites),
         Box::new(protected::Protected),
+        Box::new(breadth::Breadth),
     ]
 }

@@ -134,13 +134,11 @@ fn measure_coffer(stage: &BenchContext, sweep: Sweep) -> anyhow::Result<Vec<Case
 }
 
 fn measure_postgres(stage: &BenchContext, sweep: Sweep) -> anyhow::Result<Vec<CaseRun>> {
-    let target =
-        |server: &Postgres| Target::Postgres { address: format!("127.0.0.1:{}", server.port), password: Postgres::PASSWORD.into() };
     let primary = Postgres::start_durable();
     primary.sql(SCHEMA).map_err(anyhow::Error::msg)?;
-    let (mut wan, address) = sweep.connect(target(&primary).address())?;
+    let (mut wan, address) = sweep.connect(Target::of(&primary).address())?;
     let standby = Postgres::start_standby_of(address.parse::<SocketAddr>()?.port());
-    Link { stage, system: System::Postgres, primary: target(&primary), secondary: target(&standby) }.sweep(wan.as_mut())
+    Link { stage, system: System::Postgres, primary: Target::of(&primary), secondary: Target::of(&standby) }.sweep(wan.as_mut())
 }
 
 /// The mirror runs at the destination, because it waits for each of its writes.
