@@ -24,7 +24,7 @@ const CLIENTS_MAX: usize = 256;
 
 type HttpClient = coffer_outbound::HttpClient<Full<Bytes>>;
 
-/// What the requests of one client have in common.
+/// The settings that the requests of one client share.
 #[derive(PartialEq, Eq, Hash)]
 struct ClientKey {
     trust: blake3::Hash,

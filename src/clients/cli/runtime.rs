@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use tokio::runtime::{Builder, Runtime};
 
-/// Its thread keeps running between calls: it notices closed connections, and probes sites.
+/// The worker thread runs between calls too, to detect closed connections and to probe sites.
 static RUNTIME: LazyLock<Runtime> =
     LazyLock::new(|| Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a command can start a thread"));
 

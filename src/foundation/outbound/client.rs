@@ -20,7 +20,7 @@ use tokio::net::UnixStream;
 use crate::dial::{DialError, Stream, connect, handshake};
 use crate::proxy::HttpProxy;
 
-/// Where the connections of a client lead.
+/// The destination of a client's connections.
 pub enum Route {
     /// To the server of each URL.
     Direct,

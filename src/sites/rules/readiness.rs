@@ -53,7 +53,7 @@ pub struct Measurements {
     pub round_trip: Duration,
     /// The voters that its calls don't reach, or that its full packets don't.
     pub unreached: BTreeSet<VoterId>,
-    /// The candidates to which it has sent full packets, if it reports them. `unreached` says nothing of the packets to others.
+    /// The candidates to which it has sent full packets, if it reports them. `unreached` covers no packets to others.
     pub packets_to: Option<BTreeSet<VoterId>>,
     /// The voters whose wall clocks differ from its own.
     pub other_clocks: BTreeSet<VoterId>,
