@@ -1,4 +1,4 @@
-//! Where a request goes, and whether it is sent again. Without tasks, clocks or sockets, so that the simulator runs the same rules.
+//! Selects the site of a request, and decides on retries. Without tasks, clocks or sockets, so that the simulator runs the same rules.
 //!
 //! After an unknown outcome a request is marked as repeated, and the server refuses it if it writes.
 
@@ -59,7 +59,7 @@ impl SiteRequest {
     }
 }
 
-/// What a client knows of its sites. They are numbered from zero, in the order of preference.
+/// A client's view of its sites. Sites are numbered from zero, in the order of preference.
 pub trait SiteView: Sync {
     /// Returns the number of sites.
     fn count(&self) -> usize;
@@ -101,7 +101,7 @@ pub(super) fn mentions(response: &ProxiedResponse, text: &str) -> bool {
     String::from_utf8_lossy(&response.body).contains(text)
 }
 
-/// Why a request is sent again.
+/// The cause of a retry.
 #[derive(Clone, Copy)]
 enum Cause {
     /// The token may be a local one of another site, or belong to a mount that this site lacks.
@@ -126,7 +126,7 @@ pub struct Attempts {
     refusals: u32,
     /// For how long another site has been healthier than that of the attempt in flight.
     outdone_for: Duration,
-    /// What the client gets if no attempt succeeds.
+    /// The outcome for the client if no attempt succeeds.
     earlier: Option<Outcome>,
 }
 
