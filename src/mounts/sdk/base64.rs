@@ -1,12 +1,19 @@
 //! Base64 with the rules and error texts of Go's standard library, which clients expect.
 
-use std::sync::LazyLock;
-
 use base64::Engine as _;
-use base64::engine::{GeneralPurposeConfig, Simd};
+use base64::engine::GeneralPurposeConfig;
 
 /// Requires padding; ignores trailing bits.
-static LENIENT: LazyLock<Simd> = LazyLock::new(|| Simd::standard(GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true)));
+const CONFIG: GeneralPurposeConfig = GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true);
+
+cfg_select! {
+    any(target_arch = "x86_64", target_arch = "aarch64") => {
+        static LENIENT: std::sync::LazyLock<base64::engine::Simd> = std::sync::LazyLock::new(|| base64::engine::Simd::standard(CONFIG));
+    }
+    _ => {
+        static LENIENT: base64::engine::GeneralPurpose = base64::engine::GeneralPurpose::new(&base64::alphabet::STANDARD, CONFIG);
+    }
+}
 
 /// Invalid base64, with the offset of the first invalid byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
