@@ -153,6 +153,14 @@ fn certbot_issues_renews_and_revokes_certificates() {
     let other_folder = tempfile::tempdir().unwrap();
     fs::copy(path("vault-ca.pem"), other_folder.path().join("vault-ca.pem")).unwrap();
     certbot(other_folder.path(), &[&["certonly", "--standalone", "--domain=bound.example.test", &id, &key], &web[..]].concat());
+    let json = |line: &str| serde_json::from_str::<serde_json::Value>(&coffer(line)).unwrap();
+    let ids = json("list -format=json pki/acme/mgmt/account/keyid");
+    let read =
+        |id: &serde_json::Value| json(&format!("read -format=json pki/acme/mgmt/account/keyid/{}", id.as_str().unwrap()))["data"].take();
+    let account = ids.as_array().unwrap().iter().map(read).find(|account| account["eab"]["eab_id"] == of("id")).unwrap();
+    let [order] = account["orders"].as_array().unwrap().as_slice() else { panic!("{account}") };
+    assert_eq!((&order["status"], &order["identifiers"]), (&json!("valid"), &json!(["bound.example.test"])));
+    coffer(&format!("read pki/cert/{}", order["cert_serial_number"].as_str().unwrap()));
 }
 
 #[test]

@@ -44,6 +44,9 @@ pub struct Account {
     pub(super) directory: String,
     pub(super) eab: Option<AccountBinding>,
     pub(super) created_ms: u64,
+    /// Time at which the account was revoked or deactivated, if it is known.
+    #[serde(default)]
+    pub(super) revoked_ms: Option<u64>,
     /// Expiration of the last order, in seconds since 1970.
     #[serde(default)]
     pub busy_until: u64,
@@ -145,8 +148,16 @@ pub fn create(call: &Call<'_>, storage: &mut Storage<'_>, directory: &Directory,
         None => return Err(refused(EXTERNAL_ACCOUNT_REQUIRED, "new accounts need an external account binding: ask an operator for one")),
     };
     let id = random_uuid(call.mount.entropy.as_ref());
-    let account =
-        Account { key, status: Status::Valid, contact, directory: directory.path.clone(), eab, created_ms: call.now.0, busy_until: 0 };
+    let account = Account {
+        key,
+        status: Status::Valid,
+        contact,
+        directory: directory.path.clone(),
+        eab,
+        created_ms: call.now.0,
+        revoked_ms: None,
+        busy_until: 0,
+    };
     add(storage, &id, &account);
     Ok(account.reply(directory, &id)?.with_status(201))
 }
@@ -164,7 +175,7 @@ pub fn update(ctx: &AccountRequest<'_>, storage: &mut Storage<'_>, id: &str) -> 
         }
         match message.status.as_deref() {
             None | Some("valid") => {}
-            Some("deactivated") => account.status = Status::Deactivated,
+            Some("deactivated") => (account.status, account.revoked_ms) = (Status::Deactivated, Some(ctx.call.now.0)),
             Some(_) => return Err(refused(MALFORMED, "an account can only be deactivated")),
         }
     }
@@ -214,21 +225,29 @@ fn managed(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<(String, Accoun
     result.map(|account| (id, account)).ok_or_else(|| EngineError::NotFound("there is no such account".to_owned()))
 }
 
-fn described(id: &str, account: &Account) -> Reply {
-    Reply::json(json!({
+fn described(id: &str, account: &Account) -> Value {
+    let time = |ms| Timestamp(ms).rfc3339();
+    let eab = account
+        .eab
+        .as_ref()
+        .map(|eab| json!({ "eab_id": eab.id, "directory": account.directory, "created_time": time(eab.created_ms), "key_type": "hs" }));
+    json!({
         "key_id": id,
         "status": account.status,
         "contacts": account.contact,
         "directory": account.directory,
-        "created_time": Timestamp(account.created_ms).rfc3339(),
-        "eab": account.eab,
-    }))
+        "created_time": time(account.created_ms),
+        "revoked_time": account.revoked_ms.map(time).unwrap_or_default(),
+        "eab": eab.unwrap_or_else(|| json!({})),
+    })
 }
 
 /// `GET acme/mgmt/account/keyid/:keyid`.
 pub fn show(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let (id, account) = managed(call, storage)?;
-    Ok(described(&id, &account))
+    let mut data = described(&id, &account);
+    data["orders"] = super::order::of_account(&id, call.now, storage)?.into();
+    Ok(Reply::json(data))
 }
 
 /// `POST acme/mgmt/account/keyid/:keyid`: revokes an account, or allows it again. Its certificates stay valid.
@@ -240,6 +259,7 @@ pub fn manage(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, Engin
         ("valid", _) => Status::Valid,
         (other, _) => return Err(EngineError::invalid(format!("status must be revoked or valid, not {other:?}"))),
     };
+    account.revoked_ms = (account.status == Status::Revoked).then(|| account.revoked_ms.unwrap_or(call.now.0));
     save(storage, &id, &account);
-    Ok(described(&id, &account))
+    Ok(Reply::json(described(&id, &account)))
 }

@@ -34,6 +34,7 @@ struct SourceAccount {
     jwk: String,
     acme_directory: String,
     account_created_date: String,
+    account_revoked_date: String,
     account_max_cert_expiry: String,
     eab: Option<SourceBinding>,
 }
@@ -88,6 +89,7 @@ fn take_account(import: &mut MountImport<'_>, id: &str, source: SourceAccount) -
         directory: source.acme_directory,
         eab: source.eab.map(|binding| AccountBinding { id: binding.key_id, created_ms: time(&binding.created_on).0 }),
         created_ms: time(&source.account_created_date).0,
+        revoked_ms: timestamp(&source.account_revoked_date).map(|time| time.0),
         busy_until: take_orders(import, id)?.max(time(&source.account_max_cert_expiry).secs()),
     };
     import.write(|storage| account::add(storage, id, &account))?;

@@ -22,8 +22,8 @@ use crate::pki::x509::request::SigningRequest;
 use crate::pki::x509::subject::{COMMON_NAME, part};
 use crate::pki::x509::{extensions, pem};
 use coffer_crypto::entropy::random_uuid;
-use coffer_sdk::{AlarmClock, FieldData, Page, Reply, Storage};
-use coffer_types::Ttl;
+use coffer_sdk::{AlarmClock, EngineError, FieldData, Page, Reply, Storage};
+use coffer_types::{Timestamp, Ttl};
 
 pub const ORDERS: &str = "acme/order/";
 pub const ENDS: &str = "acme/end/";
@@ -38,6 +38,9 @@ const COMMON_NAME_MAX: usize = 64;
 struct Issued {
     serial: String,
     issuer: String,
+    /// Expiration, in seconds since 1970. Stored by 0.3.0: none.
+    #[serde(default)]
+    not_after: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -59,16 +62,16 @@ fn end_row(at: u64, account_id: &str, id: &str) -> String {
 }
 
 impl AcmeOrder {
-    fn status(&self, ctx: &AccountRequest<'_>, storage: &mut Storage<'_>) -> Result<&'static str, AcmeError> {
+    fn status(&self, account_id: &str, now: Timestamp, storage: &mut Storage<'_>) -> Result<&'static str, EngineError> {
         if self.certificate.is_some() {
             return Ok("valid");
         }
-        if ctx.call.now.secs() >= self.expires {
+        if now.secs() >= self.expires {
             return Ok("invalid");
         }
         let mut is_ready = true;
         for id in &self.authorizations {
-            match storage.get_json::<Authorization>(&authorization::row(ctx.account_id, id))?.map(|authorization| authorization.state) {
+            match storage.get_json::<Authorization>(&authorization::row(account_id, id))?.map(|authorization| authorization.state) {
                 Some(State::Valid { .. }) => {}
                 Some(State::Pending | State::Checking(_)) => is_ready = false,
                 Some(State::Invalid { .. } | State::Deactivated) | None => return Ok("invalid"),
@@ -81,7 +84,7 @@ impl AcmeOrder {
         let url = ctx.directory.url(&format!("order/{id}"));
         let authorizations = self.authorizations.iter().map(|id| ctx.directory.url(&format!("authorization/{id}")));
         let mut output = json!({
-            "status": self.status(ctx, storage)?,
+            "status": self.status(ctx.account_id, ctx.call.now, storage)?,
             "expires": format_time(self.expires),
             "identifiers": self.identifiers,
             "authorizations": authorizations.collect::<Vec<_>>(),
@@ -97,6 +100,24 @@ impl AcmeOrder {
 fn load(ctx: &AccountRequest<'_>, storage: &mut Storage<'_>, id: &str) -> Result<AcmeOrder, AcmeError> {
     let result = if is_id(id) { storage.get_json(&row(ctx.account_id, id))? } else { None };
     result.ok_or_else(|| refused(MALFORMED, "the account has no such order"))
+}
+
+/// Describes the orders of an account for operators.
+pub fn of_account(account_id: &str, now: Timestamp, storage: &mut Storage<'_>) -> Result<Vec<Value>, EngineError> {
+    let mut orders = Vec::new();
+    for id in storage.list(&row(account_id, ""), &Page { after: None, limit: usize::MAX })? {
+        let Some(order) = storage.get_json::<AcmeOrder>(&row(account_id, &id))? else { continue };
+        let issued = order.certificate.as_ref();
+        orders.push(json!({
+            "order_id": id,
+            "status": order.status(account_id, now, storage)?,
+            "identifiers": Vec::from_iter(order.identifiers.iter().map(Identifier::text)),
+            "cert_serial_number": issued.map(|issued| issued.serial.replace('-', ":")).unwrap_or_default(),
+            "cert_expiry": issued.map(|issued| format_time(issued.not_after.unwrap_or(order.expires))).unwrap_or_default(),
+            "order_expiry": format_time(order.expires),
+        }));
+    }
+    Ok(orders)
 }
 
 /// `POST acme/new-order`.
@@ -136,7 +157,7 @@ pub fn list(ctx: &AccountRequest<'_>, storage: &mut Storage<'_>) -> Result<Reply
     let mut urls = Vec::new();
     for id in storage.list(&format!("{ORDERS}{}/", ctx.account_id), &Page::default())? {
         let Some(order) = storage.get_json::<AcmeOrder>(&row(ctx.account_id, &id))? else { continue };
-        if order.status(ctx, storage)? != "invalid" {
+        if order.status(ctx.account_id, ctx.call.now, storage)? != "invalid" {
             urls.push(ctx.directory.url(&format!("order/{id}")));
         }
     }
@@ -150,7 +171,7 @@ pub async fn finalize(ctx: &AccountRequest<'_>, storage: &mut Storage<'_>, id: &
         csr: String,
     }
     let (payload, mut order): (Payload, _) = (jws::read(ctx.payload)?, load(ctx, storage, id)?);
-    let status = order.status(ctx, storage)?;
+    let status = order.status(ctx.account_id, ctx.call.now, storage)?;
     if status != "ready" {
         return Err(refused(ORDER_NOT_READY, format!("order is status {status}, needs to be in ready state")));
     }
@@ -178,7 +199,8 @@ pub async fn finalize(ctx: &AccountRequest<'_>, storage: &mut Storage<'_>, id: &
     // The certificate can be downloaded until it expires.
     order.expires = order.expires.max(certified.validity.not_after);
     storage.put_json(&end_row(order.expires, ctx.account_id, id), &true);
-    order.certificate = Some(Issued { serial: certified.serial, issuer: issuer.issuer.issuer_id.clone() });
+    order.certificate =
+        Some(Issued { serial: certified.serial, issuer: issuer.issuer.issuer_id.clone(), not_after: Some(certified.validity.not_after) });
     storage.put_json(&row(ctx.account_id, id), &order);
     let mut account = ctx.account.clone();
     account.busy_until = account.busy_until.max(order.expires);
@@ -241,7 +263,7 @@ fn names_of(identifiers: &[Identifier], common_name: &str, role: &Role) -> Field
 pub fn certificate(ctx: &AccountRequest<'_>, storage: &mut Storage<'_>, id: &str) -> Result<Reply, AcmeError> {
     let order = load(ctx, storage, id)?;
     let Some(issued) = &order.certificate else {
-        let status = order.status(ctx, storage)?;
+        let status = order.status(ctx.account_id, ctx.call.now, storage)?;
         return Err(refused(ORDER_NOT_READY, format!("order is status {status}, needs to be in valid state")));
     };
     let missing = || refused(MALFORMED, "the certificate is no longer kept: order another one");

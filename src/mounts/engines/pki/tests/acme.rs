@@ -250,7 +250,8 @@ async fn acme_accounts_are_identified_by_their_key() {
     let managed = format!("acme/mgmt/account/keyid/{}", accounts["keys"][0].as_str().unwrap());
     assert_eq!(write(&mut harness, &managed, json!({ "status": "revoked" })).await["contacts"], json!(["mailto:b@example.com"]));
     assert_eq!(next.follow(&mut harness, &url, Value::Null).await.problem(), "unauthorized");
-    write(&mut harness, &managed, json!({ "status": "valid" })).await;
+    assert_ne!(harness.data(Read, &managed, Value::Null).await["revoked_time"], "");
+    assert_eq!(write(&mut harness, &managed, json!({ "status": "valid" })).await["revoked_time"], "");
     next.follow(&mut harness, &url, json!({ "status": "deactivated" })).await.is(200);
     assert_eq!(next.follow(&mut harness, &url, Value::Null).await.problem(), "unauthorized");
 }
