@@ -155,7 +155,8 @@ impl Cache {
         let Some((grant, terms)) = grant_of(&body, is_known) else { return false };
         let secs = terms.get("lease_duration").and_then(Value::as_u64).unwrap_or(0);
         let is_renewable = terms.get("renewable").and_then(Value::as_bool).unwrap_or(false);
-        if entries.len() >= ENTRIES_MAX {
+        // A client that can't renew its token logs in again, and needs a new one with the complete lifetime.
+        if entries.len() >= ENTRIES_MAX || !is_renewable && matches!(grant, CachedGrant::Token { .. }) {
             return false;
         }
         let lifetime = Lifetime::new(secs, is_renewable, THRESHOLD);

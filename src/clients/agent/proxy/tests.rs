@@ -44,6 +44,7 @@ fn only_responses_with_a_lease_or_token_are_cached() {
         (proxy_request("GET", "database/creds/app", "stranger", ""), lease("database/creds/app/1"), false),
         (proxy_request("GET", "secret/data/app", "own", ""), json!({"lease_id": "", "data": {"data": {}}}), false),
         (proxy_request("POST", "auth/approle/login", "", "{}"), login("t", true), true),
+        (proxy_request("POST", "auth/approle/login", "", "{}"), json!({"auth": {"client_token": "t", "orphan": true}}), false),
         (proxy_request("POST", "auth/token/create", "own", "{}"), login("t", false), true),
         (proxy_request("POST", "auth/token/create", "stranger", "{}"), login("t", false), false),
         (proxy_request("POST", "auth/token/renew-self", "own", "{}"), login("own", true), false),
