@@ -15,8 +15,10 @@ use coffer_types::Timestamp;
 
 /// Age in milliseconds after which a value is fetched again. A withdrawn key is accepted for as long.
 const FRESH_MS: u64 = 10 * 60 * 1000;
-/// Minimum time between two fetches in milliseconds, which limits what tokens with unknown keys can cause.
+/// Time in milliseconds after a failed fetch, and on average between those that tokens with unknown keys can cause.
 const AGAIN_MS: u64 = 10 * 1000;
+/// Number of fetches that such tokens can cause without a pause.
+const BURST: u64 = 6;
 /// Age in milliseconds up to which a value is used while the provider is unreachable.
 const KEPT_MS: u64 = 60 * 60 * 1000;
 
@@ -25,6 +27,8 @@ pub(crate) struct RefreshCache<T>(Mutex<Option<Arc<RefreshAttempt<T>>>>);
 
 struct RefreshAttempt<T> {
     begun: Timestamp,
+    /// Time at which the whole [`BURST`] is available again.
+    rested_ms: u64,
     /// Previous value, and when it was fetched.
     before: Option<(Timestamp, Arc<T>)>,
     read: OnceCell<Result<Arc<T>, ExternalError>>,
@@ -70,7 +74,8 @@ impl<T> RefreshCache<T> {
             Some(Ok(value)) => Some((latest.begun, value.clone())),
             _ => latest.before.clone(),
         });
-        let next = Arc::new(RefreshAttempt { begun: now, before, read: OnceCell::new() });
+        let rested_ms = latest.as_ref().map_or(0, |latest| latest.rested_ms).max(now.0) + if wants_newer { AGAIN_MS } else { 0 };
+        let next = Arc::new(RefreshAttempt { begun: now, rested_ms, before, read: OnceCell::new() });
         *latest = Some(next.clone());
         next
     }
@@ -81,7 +86,8 @@ impl<T> RefreshAttempt<T> {
         let age = age(self.begun, now);
         match self.read.get() {
             None => false,
-            Some(Ok(_)) => age >= if wants_newer { AGAIN_MS } else { FRESH_MS },
+            Some(Ok(_)) if wants_newer => age > 0 && self.rested_ms <= now.0 + (BURST - 1) * AGAIN_MS,
+            Some(Ok(_)) => age >= FRESH_MS,
             Some(Err(_)) => age >= AGAIN_MS,
         }
     }
@@ -115,8 +121,14 @@ mod tests {
     #[tokio::test]
     async fn a_value_is_fetched_again_when_it_expires_or_is_insufficient() {
         check(&[(0, false, true, Some(1)), (10 * MINUTE - 1, false, true, Some(1)), (10 * MINUTE, false, true, Some(2))]).await;
-        check(&[(0, false, true, Some(1)), (9_999, true, true, Some(1)), (10_000, true, true, Some(2)), (10_001, true, true, Some(2))])
-            .await;
+        check(&[(0, false, true, Some(1)), (0, true, true, Some(1)), (1, true, true, Some(2))]).await;
+    }
+
+    #[tokio::test]
+    async fn unknown_keys_cause_a_burst_of_fetches_and_then_one_every_ten_seconds() {
+        let mut steps = Vec::from_iter((0..6).map(|at| (at, true, true, Some(at as u32 + 1))));
+        steps.extend([(9_999, true, true, Some(6)), (10_000, true, true, Some(7)), (10_001, true, true, Some(7))]);
+        check(&steps).await;
     }
 
     #[tokio::test]
