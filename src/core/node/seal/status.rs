@@ -67,7 +67,44 @@ pub struct SealStatus {
     pub warnings: Vec<String>,
 }
 
+/// `sys/seal-backend-status`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct SealBackendStatus {
+    #[serde(flatten)]
+    health: SealHealth,
+    backends: Vec<NamedSealHealth>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct NamedSealHealth {
+    name: String,
+    #[serde(flatten)]
+    health: SealHealth,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct SealHealth {
+    healthy: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unhealthy_since: Option<String>,
+}
+
+impl SealHealth {
+    fn of(failing_since: Option<Timestamp>) -> Self {
+        Self { healthy: failing_since.is_none(), unhealthy_since: failing_since.map(Timestamp::rfc3339) }
+    }
+}
+
 impl Seal {
+    /// `sys/seal-backend-status`.
+    pub fn backend_status(&self) -> SealBackendStatus {
+        let seals = self.seals.current.health();
+        SealBackendStatus {
+            health: SealHealth::of(seals.iter().filter_map(|(_, since)| *since).min()),
+            backends: seals.into_iter().map(|(name, since)| NamedSealHealth { name, health: SealHealth::of(since) }).collect(),
+        }
+    }
+
     /// `sys/seal-status`.
     ///
     /// # Errors

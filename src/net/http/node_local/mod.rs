@@ -124,6 +124,13 @@ static ENDPOINTS: &[Endpoint] = &[
     )
     .id("seal-status"),
     endpoint(
+        "seal-backend-status",
+        &[Read],
+        "Returns for each seal whether this node's last call to it has succeeded.",
+        SyncHandler(|request| result(Ok(request.core.seal().backend_status()))),
+    )
+    .id("seal-backend-status"),
+    endpoint(
         "sites/removals",
         &[Read],
         "Returns the signed notes that void the certificates of stolen sites.",

@@ -147,7 +147,7 @@ fn in_order(mut stanzas: Vec<&SealStanza>) -> Result<Vec<&SealStanza>, ConfigErr
 }
 
 fn group(stanzas: &[&SealStanza], config: &Config, env: Env<'_>) -> Result<Arc<dyn Unsealer>, ConfigError> {
-    let member = |stanza: &&SealStanza| Ok(GroupMember { name: stanza.name.clone(), unsealer: stanza.unsealer(config, env)? });
+    let member = |stanza: &&SealStanza| Ok(GroupMember::new(stanza.name.clone(), stanza.unsealer(config, env)?));
     let members: Vec<_> = stanzas.iter().map(member).collect::<Result<_, ConfigError>>()?;
     let is_auto = members.iter().all(|member| member.unsealer.is_auto());
     let group = SealGroup::new(members).filter(|_| is_auto);

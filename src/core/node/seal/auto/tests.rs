@@ -288,8 +288,8 @@ async fn a_cluster_that_follows_another_one_goes_on_unsealing_itself() {
 async fn any_of_several_seals_unseals_and_they_are_added_and_removed_without_people() {
     let net = Arc::default();
     let remote = Arc::new(Remote { key: StaticKey { current: key("two", 2), previous: None }, is_away: AtomicBool::new(false) });
-    let local = || GroupMember { name: "local".to_owned(), unsealer: with_key("one", 1).current };
-    let distant = || GroupMember { name: "distant".to_owned(), unsealer: remote.clone() };
+    let local = || GroupMember::new("local".to_owned(), with_key("one", 1).current);
+    let distant = || GroupMember::new("distant".to_owned(), remote.clone());
     let seals = |members| UnsealerSet { current: Arc::new(SealGroup::new(members).unwrap()), former: None };
     let kind = |node: &Node| node.seal.status().unwrap().kind;
 

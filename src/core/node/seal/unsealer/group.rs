@@ -7,10 +7,11 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::future::join_all;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::{Unsealer, WrappedKey};
-use coffer_types::Secret;
+use coffer_types::{Clock as _, Secret, SystemClock, Timestamp};
 
 /// Type of the seal if there are several members.
 const SEVERAL: &str = "multiseal";
@@ -23,6 +24,28 @@ pub struct GroupMember {
     pub name: String,
     /// The seal.
     pub unsealer: Arc<dyn Unsealer>,
+    failing_since: Arc<Mutex<Option<Timestamp>>>,
+}
+
+impl GroupMember {
+    /// Creates a member that counts as healthy until a call fails.
+    pub fn new(name: String, unsealer: Arc<dyn Unsealer>) -> Self {
+        Self { name, unsealer, failing_since: Arc::default() }
+    }
+
+    async fn encrypt(&self, key: &Secret<Vec<u8>>) -> Result<Option<WrappedKey>, String> {
+        self.record(self.unsealer.encrypt(key).await)
+    }
+
+    async fn decrypt(&self, wrapped: &WrappedKey) -> Result<Option<Secret<Vec<u8>>>, String> {
+        self.record(self.unsealer.decrypt(wrapped).await)
+    }
+
+    fn record<T>(&self, result: Result<T, String>) -> Result<T, String> {
+        let mut since = self.failing_since.lock();
+        *since = result.is_err().then(|| since.unwrap_or_else(|| SystemClock.now()));
+        result
+    }
 }
 
 /// Seals in the order in which they are tried. There is at least one.
@@ -83,10 +106,10 @@ impl Unsealer for SealGroup {
     }
 
     async fn encrypt(&self, key: &Secret<Vec<u8>>) -> Result<Option<WrappedKey>, String> {
-        if let Some(only) = self.single() {
+        if let [only] = self.0.as_slice() {
             return only.encrypt(key).await;
         }
-        let results = join_all(self.0.iter().map(|member| member.unsealer.encrypt(key))).await;
+        let results = join_all(self.0.iter().map(|member| member.encrypt(key))).await;
         let (mut entries, mut errors) = (Vec::new(), Vec::new());
         for (member, result) in self.0.iter().zip(results) {
             match result {
@@ -116,11 +139,11 @@ impl Unsealer for SealGroup {
 
     async fn decrypt(&self, wrapped: &WrappedKey) -> Result<Option<Secret<Vec<u8>>>, String> {
         if self.single().is_some_and(|_| !wrapped.ciphertext.starts_with('[')) {
-            return self.0[0].unsealer.decrypt(wrapped).await;
+            return self.0[0].decrypt(wrapped).await;
         }
         let mut errors = Vec::new();
         for (member, wrapped) in self.entries(wrapped) {
-            match member.unsealer.decrypt(&wrapped).await {
+            match member.decrypt(&wrapped).await {
                 Ok(key) => return Ok(key),
                 Err(error) => errors.push(format!("{}: {error}", member.name)),
             }
@@ -134,7 +157,7 @@ impl Unsealer for SealGroup {
             return self.decrypt(wrapped).await;
         }
         let entries = self.entries(wrapped);
-        let results = join_all(entries.iter().map(|(member, wrapped)| member.unsealer.decrypt(wrapped))).await;
+        let results = join_all(entries.iter().map(|(member, wrapped)| member.decrypt(wrapped))).await;
         let (mut key, mut errors) = (None, Vec::new());
         for ((member, _), result) in entries.iter().zip(results) {
             match result {
@@ -143,6 +166,10 @@ impl Unsealer for SealGroup {
             }
         }
         if errors.is_empty() { Ok(key) } else { Err(self.failure(&errors)) }
+    }
+
+    fn health(&self) -> Vec<(String, Option<Timestamp>)> {
+        self.0.iter().map(|member| (member.name.clone(), *member.failing_since.lock())).collect()
     }
 }
 
@@ -177,7 +204,7 @@ mod tests {
     }
 
     fn group(services: &[&Arc<Service>]) -> SealGroup {
-        let member = |service: &&Arc<Service>| GroupMember { name: service.name(), unsealer: Arc::clone(*service) as Arc<dyn Unsealer> };
+        let member = |service: &&Arc<Service>| GroupMember::new(service.name(), Arc::clone(*service) as Arc<dyn Unsealer>);
         SealGroup::new(services.iter().map(member).collect()).unwrap()
     }
 
@@ -191,7 +218,11 @@ mod tests {
         assert!(both.decrypt(&wrapped).await.unwrap().unwrap().ct_eq(key.expose()));
         assert_eq!(both.check(&wrapped).await.unwrap_err(), "1 of 2 seals failed: a: unreachable");
         assert_eq!(both.encrypt(&key).await.unwrap_err(), "1 of 2 seals failed: a: unreachable");
-        b.1.store(true, Ordering::Relaxed);
+        let failing = || Vec::from_iter(both.health().into_iter().filter_map(|(name, since)| since.map(|_| name)));
+        assert_eq!(failing(), ["a"]);
+        a.1.store(false, Ordering::Relaxed);
+        assert!(both.check(&wrapped).await.is_ok() && failing().is_empty());
+        [&a, &b].iter().for_each(|service| service.1.store(true, Ordering::Relaxed));
         assert_eq!(both.decrypt(&wrapped).await.unwrap_err(), "2 of 2 seals failed: a: unreachable; b: unreachable");
     }
 

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 pub use aws_kms::AwsKms;
 pub use azure_key_vault::AzureKeyVault;
-use coffer_types::Secret;
+use coffer_types::{Secret, Timestamp};
 pub use gcp_ckms::GcpCkms;
 pub use group::{GroupMember, SealGroup};
 pub use oci_kms::OciKms;
@@ -82,6 +82,11 @@ pub trait Unsealer: Send + Sync + 'static {
     /// If one of them fails.
     async fn check(&self, wrapped: &WrappedKey) -> Result<Option<Secret<Vec<u8>>>, String> {
         self.decrypt(wrapped).await
+    }
+
+    /// Returns the name of each configured seal, and since when its calls fail.
+    fn health(&self) -> Vec<(String, Option<Timestamp>)> {
+        vec![(self.name(), None)]
     }
 }
 
