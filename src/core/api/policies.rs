@@ -7,6 +7,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, json};
 
+use crate::access::identity::resolve;
+use crate::access::identity::rows::EntityRow;
 use crate::access::policy::Policy;
 use crate::access::policy::builtin::{DEFAULT, DEFAULT_TEXT, RESPONSE_WRAPPING, ROOT};
 use crate::access::policy::cache::StoredPolicy;
@@ -16,7 +18,7 @@ use crate::mounts;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, ReadScope, Reply};
-use coffer_types::NamespaceId;
+use coffer_types::{NamespaceId, RowKey};
 
 type Endpoint = SystemEndpoint<PoliciesApi>;
 
@@ -56,6 +58,9 @@ static ENDPOINTS: &[Endpoint] = &[
         .id("policies-write-acl-policy2"),
     Endpoint::new("policy/*name", &[Delete], "Deletes an ACL policy.", SyncHandler(delete)).critical().id("policies-delete-acl-policy2"),
 ];
+
+/// Number of entities whose values the write of a templated policy checks.
+const ENTITIES_CHECKED_MAX: usize = 500;
 
 /// `sys/policies/acl`, `sys/policy`.
 pub struct PoliciesApi;
@@ -139,12 +144,30 @@ fn write(call: &Call<'_>, txn: &mut Txn, is_old: bool) -> Result<Reply, EngineEr
     for warning in policy.find_ineffective_rules() {
         reply = reply.warn(warning);
     }
+    if let Some(warning) = find_refused_value(&policy, &call.mount.namespace.id, txn)? {
+        reply = reply.warn(warning);
+    }
     if policy.rules.is_empty() {
         reply = reply.warn("this policy has no rules: it allows nothing");
     }
     txn.put_json(keys::policy(&call.mount.namespace.id, &name), &StoredPolicy { text });
     metrics::histogram!("vault.policy.set_policy").record(coffer_telemetry::millis(began.elapsed()));
     Ok(if sent == name { reply } else { reply.warn(format!("policy name was converted to {name}")) })
+}
+
+/// Returns a warning for the first entity whose value can't be inserted into `policy`. Its reads are no preconditions.
+fn find_refused_value(policy: &Policy, namespace: &NamespaceId, txn: &Txn) -> Result<Option<String>, BarrierError> {
+    if policy.chosen_placeholders().is_empty() {
+        return Ok(None);
+    }
+    let (mut txn, entities) = (txn.fork(), identity_keys::entities(namespace));
+    for path in txn.stored_paths(&entities, None, ENTITIES_CHECKED_MAX)? {
+        let Some(row) = txn.get_json::<EntityRow>(&RowKey::new(entities.scope, path))? else { continue };
+        if let Some(warning) = resolve(&mut txn, &row.id)?.and_then(|resolved| policy.find_refused_value(&resolved.entity)) {
+            return Ok(Some(warning));
+        }
+    }
+    Ok(None)
 }
 
 fn missing_groups<'p>(policy: &'p Policy, namespace: &NamespaceId, txn: &mut Txn) -> Result<BTreeSet<&'p String>, BarrierError> {

@@ -62,6 +62,9 @@ pub(super) fn migrate(
         match Policy::parse(&policy.raw) {
             Ok(parsed) => {
                 parsed.find_denied_conditions().for_each(|warning| report.lose(&subject, warning));
+                for name in parsed.placeholders_without_slash() {
+                    report.change(&subject, format!("rules with {{{{{name}}}}} grant nothing to a caller whose value has a slash"));
+                }
                 if parsed.factors().any(|factor| !factor.self_auth_allowed) {
                     report.change(
                         &subject,

@@ -76,13 +76,13 @@ fn pieces(template: &str) -> impl Iterator<Item = TemplatePart<'_>> {
     })
 }
 
-/// Renders a template. Returns `None` if the entity has no value for a placeholder, or `fits` rejects the value.
-pub fn render_template(template: &str, entity: &Entity, fits: impl Fn(&str) -> bool) -> Option<String> {
+/// Renders a template. Returns `None` if the entity has no value for a placeholder, or `fits` rejects its name and value.
+pub fn render_template(template: &str, entity: &Entity, fits: impl Fn(&str, &str) -> bool) -> Option<String> {
     let mut filled = String::with_capacity(template.len() + 32);
     for piece in pieces(template) {
         match piece {
             TemplatePart::Text(text) => filled.push_str(text),
-            TemplatePart::Name(name) => filled.push_str(entity.named(name).filter(|value| fits(value))?),
+            TemplatePart::Name(name) => filled.push_str(entity.named(name).filter(|value| fits(name, value))?),
         }
     }
     Some(filled)
@@ -94,7 +94,12 @@ pub fn fill_name(name: &str, entity: Option<&Entity>) -> Option<String> {
     if !name.contains("{{") {
         return Some(name.to_owned());
     }
-    render_template(name, entity?, |value| !value.is_empty() && !value.contains('*'))
+    render_template(name, entity?, |_, value| !value.is_empty() && !value.contains('*'))
+}
+
+/// Returns the names of the placeholders in `template`.
+pub fn placeholders(template: &str) -> impl Iterator<Item = &str> {
+    pieces(template).filter_map(|piece| if let TemplatePart::Name(name) = piece { Some(name) } else { None })
 }
 
 /// Reports whether all placeholders in `template` are supported.
@@ -218,7 +223,7 @@ mod tests {
 
     #[track_caller]
     fn check(template: &str, expected: Option<&str>) {
-        assert_eq!(render_template(template, &ann(), |_| true).as_deref(), expected, "{template}");
+        assert_eq!(render_template(template, &ann(), |_, _| true).as_deref(), expected, "{template}");
     }
 
     #[test]
@@ -241,7 +246,7 @@ mod tests {
         ] {
             check(nothing, None);
         }
-        assert_eq!(render_template("a/{{identity.entity.name}}", &ann(), |value| value != "ann"), None);
+        assert_eq!(render_template("a/{{identity.entity.name}}", &ann(), |_, value| value != "ann"), None);
     }
 
     #[test]

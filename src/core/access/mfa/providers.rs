@@ -156,7 +156,7 @@ impl Mfa {
     ) -> Result<Verdict, EngineError> {
         let username = match method.username_format.as_str() {
             "" => Some(entity.name.clone()),
-            template => render_template(template, entity, |value| !value.is_empty()),
+            template => render_template(template, entity, |_, value| !value.is_empty()),
         };
         let Some(username) = username else { return Ok(Verdict::refused("the entity lacks a value that username_format needs")) };
         if passcode.is_some_and(|code| code.is_empty() || code.len() > PASSCODE_BYTES_MAX) {

@@ -7,6 +7,7 @@ use super::compiled::{CompiledPolicy, TemplatedRule};
 use super::factor::Factor;
 use super::layers::RuleLayers;
 use super::parse::Policy;
+use super::placeholders::fits_in_path;
 use super::rules::Rule;
 use coffer_sdk::entity::render_template;
 use coffer_sdk::{Entity, FieldData, Fields, Operation};
@@ -65,9 +66,9 @@ impl Acl {
         let mut unresolved = Vec::new();
         for templated in &self.templates {
             let TemplatedRule { namespace, template, beginning, rule } = &**templated;
-            if let Some(path) = render_template(template, entity, is_path_segment) {
+            if let Some(path) = render_template(template, entity, fits_in_path) {
                 rendered.push(([namespace.as_str(), &path].concat(), rule.clone()));
-            } else if render_template(template, entity, |_| true).is_some() {
+            } else if render_template(template, entity, |_, _| true).is_some() {
                 // A missing value makes the rule irrelevant. An invalid one must not bypass it.
                 unresolved.push((beginning.clone(), rule.clone()));
             }
@@ -200,11 +201,6 @@ impl Acl {
     pub fn reaches(&self, folder: &str) -> bool {
         self.is_root || self.rules.reaches(folder)
     }
-}
-
-/// Reports whether an entity's value may be inserted into a path: it must name one part of the path and match nothing else.
-fn is_path_segment(value: &str) -> bool {
-    value != "+" && !value.contains(['*', '/'])
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ mod parameters;
 mod parse;
 mod pattern;
 mod permissions;
+mod placeholders;
 #[cfg(any(test, fuzzing))]
 pub mod properties;
 pub(crate) mod resultant;

@@ -162,7 +162,7 @@ impl CaRole {
                 return Ok((extensions, lacks_some));
             };
             for value in extensions.values_mut().filter(|value| is_filled(value)) {
-                let Some(filled) = render_template(value, entity, |_| true) else {
+                let Some(filled) = render_template(value, entity, |_, _| true) else {
                     return refused(format!("template '{value}' could not be rendered: the caller's identity has not what it names"));
                 };
                 *value = filled;
