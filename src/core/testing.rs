@@ -234,8 +234,8 @@ impl ObjectStorage for NoObjects {
     fn put(&self, _: &Bucket, _: &str, _: &mut dyn std::io::Read) -> Result<u64, String> {
         Err("there is no storage".to_owned())
     }
-    fn get(&self, _: &Bucket, _: &str) -> Result<Box<dyn std::io::Read>, String> {
-        Err("there is no storage".to_owned())
+    fn get(&self, _: &Bucket, _: &str) -> std::io::Result<Box<dyn std::io::Read>> {
+        Err(std::io::Error::other("there is no storage"))
     }
     fn list(&self, _: &Bucket, _: &str) -> Result<Vec<SnapshotFile>, String> {
         Err("there is no storage".to_owned())

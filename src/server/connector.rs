@@ -12,8 +12,7 @@ use rustls::version::{TLS12, TLS13};
 use tokio::net::UdpSocket;
 
 use super::http_client::HttpClients;
-use super::join_client::trusted_by_system;
-use coffer_outbound::{connect, handshake, resolve};
+use coffer_outbound::{AllowedNetworks, connect, handshake, resolve, secure};
 use coffer_sdk::external::{ConnectionStream, Connector, ExternalError, HttpRequest, HttpResponse, TlsTrust, TlsVersions};
 use coffer_tls::{self as tls, ClientIdentity, TrustedServers};
 use coffer_types::pem;
@@ -24,18 +23,20 @@ pub(super) const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// Connector that uses this system's network.
 #[derive(Default)]
 pub struct Network {
-    http: HttpClients,
+    http: Arc<HttpClients>,
+    networks: AllowedNetworks,
 }
 
 #[async_trait]
 impl Connector for Network {
     async fn connect(&self, host: &str, port: u16) -> Result<Box<dyn ConnectionStream>, ExternalError> {
-        Ok(Box::new(connect(host, port, CONNECT_MAX).await.map_err(ExternalError::new)?))
+        Ok(Box::new(connect(host, port, &self.networks, CONNECT_MAX).await.map_err(ExternalError::new)?))
     }
 
     async fn connect_udp(&self, host: &str, port: u16) -> Result<UdpSocket, ExternalError> {
         let failed = |error: &dyn std::fmt::Display| ExternalError::new(format!("{host}:{port}: {error}"));
-        let address = self.resolve(host).await?.into_iter().next().ok_or_else(|| failed(&"no address"))?;
+        let addresses = resolve(host, &self.networks, CONNECT_MAX).await.map_err(ExternalError::new)?;
+        let address = addresses.into_iter().next().ok_or_else(|| failed(&"no address"))?;
         let any: IpAddr = if address.is_ipv6() { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
         let socket = UdpSocket::bind((any, 0)).await.map_err(|error| failed(&error))?;
         socket.connect((address, port)).await.map_err(|error| failed(&error))?;
@@ -43,7 +44,7 @@ impl Connector for Network {
     }
 
     async fn send_http(&self, request: HttpRequest, trust: &TlsTrust) -> Result<HttpResponse, ExternalError> {
-        self.http.send(request, trust).await
+        self.http.send(request, trust, &self.networks).await
     }
 
     async fn secure(
@@ -53,7 +54,7 @@ impl Connector for Network {
         trust: &TlsTrust,
     ) -> Result<Box<dyn ConnectionStream>, ExternalError> {
         let config = config(trust).map_err(|error| tls_error(host, &error))?;
-        Ok(Box::new(handshake(stream, host, &trust.name, Arc::new(config), CONNECT_MAX).await.map_err(ExternalError::new)?))
+        secure(stream, host, &trust.name, Arc::new(config), CONNECT_MAX).await.map_err(ExternalError::new)
     }
 
     async fn shown_certificate(&self, stream: Box<dyn ConnectionStream>, host: &str, protocol: &str) -> Result<Vec<u8>, ExternalError> {
@@ -70,7 +71,11 @@ impl Connector for Network {
     }
 
     async fn resolve(&self, host: &str) -> Result<Vec<IpAddr>, ExternalError> {
-        resolve(host, CONNECT_MAX).await.map_err(ExternalError::new)
+        resolve(host, &AllowedNetworks::All, CONNECT_MAX).await.map_err(ExternalError::new)
+    }
+
+    fn within(&self, networks: AllowedNetworks) -> Option<Arc<dyn Connector>> {
+        Some(Arc::new(Self { http: self.http.clone(), networks }))
     }
 
     fn name_servers(&self) -> Vec<SocketAddr> {
@@ -86,6 +91,17 @@ pub(super) fn tls_error(host: &str, error: &dyn std::fmt::Display) -> ExternalEr
 fn name_servers(text: &str) -> Vec<SocketAddr> {
     let address = |line: &str| line.trim().strip_prefix("nameserver")?.split_whitespace().next()?.parse().ok();
     text.lines().filter_map(address).map(|address: IpAddr| SocketAddr::new(address, 53)).collect()
+}
+
+/// Returns the certificate authorities of the operating system.
+///
+/// # Errors
+/// If the operating system has no list of certificate authorities.
+pub(super) fn trusted_by_system() -> Result<TrustedServers, String> {
+    let authorities = tls::system_authorities().map_err(|error| error.to_string())?;
+    authorities
+        .map(TrustedServers::Certificates)
+        .ok_or_else(|| "this system has no trusted certificate authorities: configure one".to_owned())
 }
 
 pub(super) fn config(trust: &TlsTrust) -> Result<ClientConfig, String> {
@@ -121,6 +137,7 @@ mod tests {
     use tokio_rustls::TlsAcceptor;
 
     use super::*;
+    use coffer_sdk::external::{ExternalRequest, call_once};
     use coffer_types::Secret;
 
     /// Starts a server `db.example` with a self-signed certificate. Returns the port and the certificate.
@@ -224,6 +241,26 @@ mod tests {
         assert_eq!(shown("echo").await, Ok(pem::certificates(pem.as_bytes()).unwrap()[0].to_vec()));
         assert!(shown("other").await.is_err());
         assert!(Network::default().resolve("127.0.0.1").await.is_ok_and(|addresses| addresses == [IpAddr::from([127, 0, 0, 1])]));
+    }
+
+    #[tokio::test]
+    async fn no_kind_of_connection_reaches_a_forbidden_address() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let tenant = Network::default().within(AllowedNetworks::Remote).unwrap();
+        for host in ["127.0.0.1", "localhost", "2130706433"] {
+            let http = async |is_direct| {
+                let request = ExternalRequest { url: format!("http://{host}:{port}/"), is_direct, ..ExternalRequest::default() };
+                call_once(tenant.as_ref(), request, &TlsTrust::default()).await.err()
+            };
+            for error in
+                [tenant.connect(host, port).await.err(), tenant.connect_udp(host, port).await.err(), http(false).await, http(true).await]
+            {
+                assert!(error.as_ref().is_some_and(|error| error.0.contains("may not connect")), "{host}: {error:?}");
+            }
+        }
+        assert!(listener.accept().is_err());
     }
 
     #[test]

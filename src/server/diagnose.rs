@@ -7,6 +7,7 @@ use std::net::{TcpListener, TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
 use super::config::{Config, Listener, StorageConfig, StorageKind};
+use super::connector::CONNECT_MAX;
 use super::data_folder::{DataFolder, FolderError, LOCK_FILE};
 use super::join_client;
 use super::node::load_tls;
@@ -135,8 +136,8 @@ fn check_join(target: &JoinTarget, is_skipped: bool) -> CheckReport {
     if is_skipped || target.leader_api_addr.is_empty() {
         return skipped(&name);
     }
-    match join_client::probe(target) {
-        Ok(()) => report(name, CheckStatus::Success, ""),
+    match block_on(join_client::seal_status(target)) {
+        Ok(_) => report(name, CheckStatus::Success, ""),
         Err(reason) if is_listening(target) => report(name, CheckStatus::Warning, reason),
         Err(reason) => report(name, CheckStatus::Skipped, reason),
     }
@@ -144,7 +145,7 @@ fn check_join(target: &JoinTarget, is_skipped: bool) -> CheckReport {
 
 fn is_listening(target: &JoinTarget) -> bool {
     let addresses = join_client::api_host(target).and_then(|host| host.to_socket_addrs().ok());
-    addresses.into_iter().flatten().any(|address| TcpStream::connect_timeout(&address, join_client::CONNECT_MAX).is_ok())
+    addresses.into_iter().flatten().any(|address| TcpStream::connect_timeout(&address, CONNECT_MAX).is_ok())
 }
 
 /// Encrypts and decrypts a value with the external seal.
@@ -160,15 +161,15 @@ fn check_unsealer(seals: &UnsealerSet) -> CheckReport {
         let decrypted = unsealer.decrypt(&wrapped).await?.ok_or("the service returned no plaintext")?;
         if decrypted.expose() == key.expose() { Ok(()) } else { Err("the service returned a wrong plaintext".to_owned()) }
     };
-    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => return report(name, CheckStatus::Failure, error.to_string()),
-    };
-    match runtime.block_on(async { tokio::time::timeout(UNSEAL_WAIT, probe).await }) {
-        Ok(Ok(())) => report(name, CheckStatus::Success, ""),
-        Ok(Err(error)) => report(name, CheckStatus::Failure, error),
-        Err(_) => report(name, CheckStatus::Failure, format!("no response within {} seconds", UNSEAL_WAIT.as_secs())),
+    let late = |_| Err(format!("no response within {} seconds", UNSEAL_WAIT.as_secs()));
+    match block_on(async { tokio::time::timeout(UNSEAL_WAIT, probe).await.unwrap_or_else(late) }) {
+        Ok(()) => report(name, CheckStatus::Success, ""),
+        Err(error) => report(name, CheckStatus::Failure, error),
     }
+}
+
+fn block_on<T>(call: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?.block_on(call)
 }
 
 #[cfg(test)]

@@ -1,29 +1,27 @@
 //! HTTP client for the API of another node or cluster, with the certificate authorities and certificates of the request. Used to join a
 //! cluster and to activate a secondary.
 
-use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use http::Uri;
+use http::{HeaderName, Method, Request, Uri, header};
+use http_body_util::Full;
 use rustls::ClientConfig;
 use serde_json::Value;
-use ureq::Agent;
-use ureq::config::Config;
-use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
-use ureq::unversioned::transport::NextTimeout;
 
+use super::connector::{CONNECT_MAX, trusted_by_system};
+use super::http_client::exchange;
 use super::kubernetes_api::KubernetesApi;
 use coffer_core::node::seal::join::{JoinClient, JoinTarget};
+use coffer_outbound::{ClientSettings, DialError, SendError, host_and_port, is_https};
+use coffer_sdk::external::json_api::secret_header;
 use coffer_tls::{self as tls, ClientIdentity, TrustedServers};
 use coffer_types::{Secret, pem, without_credentials};
 
 /// Timeout of a call.
 const CALL_MAX: Duration = Duration::from_secs(15);
-/// Timeout of the connection: the pods of a failed machine don't respond.
-pub(super) const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// Maximum size of a response, in bytes: a list of peers and a certificate.
-const RESPONSE_BYTES_MAX: u64 = 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
 
 /// Names of the settings, for error messages.
 struct SettingNames {
@@ -36,22 +34,23 @@ const JOINING: SettingNames =
 /// Calls with a token belong to `secondary/enable` or `secondary/update-primary`.
 const ACTIVATING: SettingNames = SettingNames { address: "primary_api_addr", authorities: "ca_file and ca_path" };
 
-/// Calls leaders on the blocking pool. Keeps no connections, because a node joins once.
+/// Calls leaders. Keeps no connections, because a node joins once.
 #[derive(Clone, Debug, Default)]
 pub struct HttpJoinClient {
     /// API that discovers nodes for `auto_join`, if this node runs in a pod.
     pub kubernetes: Option<KubernetesApi>,
 }
 
-impl HttpJoinClient {
-    /// Posts to the target, or to the discovered nodes until one succeeds. Blocks.
-    fn post_to_any(&self, target: &JoinTarget, path: &str, body: &Value) -> Result<Value, String> {
-        let Some(discovery) = target.discovery()? else { return post(target, path, None, body) };
+#[async_trait]
+impl JoinClient for HttpJoinClient {
+    /// Posts to the target, or to the discovered nodes until one succeeds.
+    async fn post(&self, target: &JoinTarget, path: &str, body: Value) -> Result<Value, String> {
+        let Some(discovery) = target.discovery()? else { return post(target, path, None, &body).await };
         let kubernetes =
             self.kubernetes.as_ref().ok_or("auto_join works in a pod: KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT are not set")?;
         let mut errors = Vec::new();
-        for leader_api_addr in kubernetes.discover(&discovery)? {
-            match post(&JoinTarget { leader_api_addr, ..target.clone() }, path, None, body) {
+        for leader_api_addr in kubernetes.discover(&discovery).await? {
+            match post(&JoinTarget { leader_api_addr, ..target.clone() }, path, None, &body).await {
                 Ok(response) => return Ok(response),
                 Err(error) => errors.push(error),
             }
@@ -60,50 +59,33 @@ impl HttpJoinClient {
     }
 }
 
-#[async_trait]
-impl JoinClient for HttpJoinClient {
-    async fn post(&self, target: &JoinTarget, path: &str, body: Value) -> Result<Value, String> {
-        let (client, target, path) = (self.clone(), target.clone(), path.to_owned());
-        let call = tokio::task::spawn_blocking(move || client.post_to_any(&target, &path, &body));
-        call.await.map_err(|error| error.to_string())?
-    }
-}
-
-/// Posts to another cluster's or node's API, with a token if there is one. Blocks.
+/// Posts to another cluster's or node's API, with a token if there is one.
 ///
 /// # Errors
 /// With a text for the operator.
-pub(super) fn post(target: &JoinTarget, path: &str, token: Option<&Secret<String>>, body: &Value) -> Result<Value, String> {
+pub(super) async fn post(target: &JoinTarget, path: &str, token: Option<&Secret<String>>, body: &Value) -> Result<Value, String> {
     let words = if token.is_none() { &JOINING } else { &ACTIVATING };
-    call(target, path, token, Some(body), words)
+    call(target, path, token, Some(body), words).await
 }
 
-/// Reads from a primary's API, with a token if it should be looked up. Blocks.
+/// Reads from a primary's API, with a token if it should be looked up.
 ///
 /// # Errors
 /// With a text for the operator.
-pub(super) fn get(target: &JoinTarget, path: &str, token: Option<&Secret<String>>) -> Result<Value, String> {
-    call(target, path, token, None, &ACTIVATING)
+pub(super) async fn get(target: &JoinTarget, path: &str, token: Option<&Secret<String>>) -> Result<Value, String> {
+    call(target, path, token, None, &ACTIVATING).await
 }
 
-/// Checks that a node to join responds, and that its certificate is trusted. Blocks.
+/// Reads `sys/seal-status` of a node to join.
 ///
 /// # Errors
 /// With a text for the operator.
-pub(super) fn probe(target: &JoinTarget) -> Result<(), String> {
-    seal_status(target).map(drop)
-}
-
-/// Reads `sys/seal-status` of a node to join. Blocks.
-///
-/// # Errors
-/// With a text for the operator.
-pub(super) fn seal_status(target: &JoinTarget) -> Result<Value, String> {
-    call(target, "sys/seal-status", None, None, &JOINING)
+pub(super) async fn seal_status(target: &JoinTarget) -> Result<Value, String> {
+    call(target, "sys/seal-status", None, None, &JOINING).await
 }
 
 /// Sends `body` with POST, or reads without a body.
-fn call(
+async fn call(
     target: &JoinTarget,
     path: &str,
     token: Option<&Secret<String>>,
@@ -112,39 +94,32 @@ fn call(
 ) -> Result<Value, String> {
     let (base, name) = (without_credentials(target.leader_api_addr.trim_end_matches('/')), words.address);
     let address: Uri = base.parse().map_err(|error| format!("{name} {base:?} is not a valid URL: {error}"))?;
-    let is_tls = match address.scheme_str() {
-        Some("https") => true,
-        Some("http") => false,
-        _ => return Err(format!("{name} {base:?} must start with http:// or https://")),
-    };
-    let host = address.host().ok_or_else(|| format!("{name} {base:?} has no host"))?;
-    let port = address.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
-    let dialled = (host.trim_start_matches('[').trim_end_matches(']'), port);
-    let addrs: Vec<SocketAddr> = dialled.to_socket_addrs().map_err(|error| format!("{host}: {error}"))?.collect();
+    if !matches!(address.scheme_str(), Some("http" | "https")) {
+        return Err(format!("{name} {base:?} must start with http:// or https://"));
+    }
+    let (scheme, host) = address.scheme_str().zip(address.host()).ok_or_else(|| format!("{name} {base:?} has no host"))?;
+    let (port, server_name) = (host_and_port(&address).1, &target.leader_tls_servername);
+    let tls = is_https(&address).then(|| client_config(target)).transpose()?;
+    let settings = ClientSettings { server_name: server_name.clone(), ..ClientSettings::direct(tls, CONNECT_MAX) };
 
-    let config = Agent::config_builder()
-        .timeout_global(Some(CALL_MAX))
-        .timeout_connect(Some(CONNECT_MAX))
-        .http_status_as_error(false)
-        .max_redirects(0)
-        .proxy(None)
-        .user_agent(concat!("coffer/", env!("CARGO_PKG_VERSION")));
-    let tls = is_tls.then(|| client_config(target)).transpose()?;
-    let agent = tls::agent(config.build(), tls, FixedResolver(addrs));
-    let verified = if target.leader_tls_servername.is_empty() { host } else { &target.leader_tls_servername };
-    let scheme = if is_tls { "https" } else { "http" };
-    let url = format!("{scheme}://{verified}:{port}/v1/{path}");
-    // Vault's proxies may require the first header.
-    let headers = [Some(("X-Vault-Request", "true")), token.map(|token| ("X-Vault-Token", token.expose().as_str()))];
-    let headers = headers.into_iter().flatten();
-    let response = match body {
-        Some(body) => headers.fold(agent.post(url), |request, (name, value)| request.header(name, value)).send_json(body),
-        None => headers.fold(agent.get(url), |request, (name, value)| request.header(name, value)).call(),
-    };
-    let mut response = response.map_err(|error| format!("{base}: {}", describe(&error, words)))?;
-    let status = response.status().as_u16();
-    let text = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_string().map_err(|error| error.to_string())?;
-    let json: Value = serde_json::from_str(&text).unwrap_or_default();
+    let mut request = Request::builder().uri(format!("{scheme}://{host}:{port}/v1/{path}"));
+    if !server_name.is_empty() {
+        request = request.header(header::HOST, format!("{server_name}:{port}"));
+    }
+    if let Some(token) = token {
+        let (name, value) =
+            secret_header(HeaderName::from_static("x-vault-token"), "the token", token.expose()).map_err(|error| error.0)?;
+        request = request.header(name, value);
+    }
+    if body.is_some() {
+        request = request.method(Method::POST).header(header::CONTENT_TYPE, "application/json");
+    }
+    // Vault's proxies may require this header.
+    let request = request.header("x-vault-request", "true").body(Full::from(body.map(Value::to_string).unwrap_or_default()));
+    let request = request.map_err(|error| format!("{base}: {error}"))?;
+    let response = exchange(settings, request, RESPONSE_BYTES_MAX, CALL_MAX).await;
+    let response = response.map_err(|error| format!("{base}: {}", describe(&error, words)))?;
+    let (status, json) = (response.status().as_u16(), serde_json::from_slice::<Value>(response.body()).unwrap_or_default());
     if (200..300).contains(&status) {
         return Ok(json);
     }
@@ -160,27 +135,23 @@ fn call(
 /// Returns host and port of a target that is a single node.
 pub(super) fn api_host(target: &JoinTarget) -> Option<(String, u16)> {
     let address: Uri = without_credentials(&target.leader_api_addr).parse().ok()?;
-    let default_port = if address.scheme_str()? == "https" { 443 } else { 80 };
-    Some((address.host()?.to_owned(), address.port_u16().unwrap_or(default_port)))
+    Some((address.scheme().and(address.host())?.to_owned(), host_and_port(&address).1))
 }
 
 /// Describes an error, and the fix of common mistakes.
-fn describe(error: &ureq::Error, words: &SettingNames) -> String {
-    let tls = match error {
-        ureq::Error::Rustls(error) => Some(error),
-        ureq::Error::Io(error) => error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()),
-        _ => None,
+fn describe(error: &SendError, words: &SettingNames) -> String {
+    // A server rejects the client's certificate only after the handshake, so any error may be one of TLS.
+    let (SendError::Dial(DialError::Connect { reason, .. } | DialError::Tls { reason, .. }) | SendError::Broken(reason)) = error else {
+        return format!("{error}: check {}", words.address);
     };
-    match tls {
-        Some(rustls::Error::InvalidMessage(_)) => "the server responds with plain HTTP: if that is intended, use http://".to_owned(),
-        Some(rustls::Error::InvalidCertificate(why)) => {
-            format!("the server's certificate is not trusted ({why}): see {}", words.authorities)
-        }
-        Some(rustls::Error::AlertReceived(_)) => format!("the server rejects the TLS connection ({error}): see leader_client_cert"),
-        _ if matches!(error, ureq::Error::Io(_) | ureq::Error::Timeout(_) | ureq::Error::ConnectionFailed) => {
-            format!("{error}: check {}, and that the server is running and reachable", words.address)
-        }
-        _ => error.to_string(),
+    if reason.contains("received corrupt message") {
+        "the server responds with plain HTTP: if that is intended, use http://".to_owned()
+    } else if let Some((_, why)) = reason.split_once("invalid peer certificate: ") {
+        format!("the server's certificate is not trusted ({why}): see {}", words.authorities)
+    } else if reason.contains("received fatal alert") {
+        format!("the server rejects the TLS connection ({reason}): see leader_client_cert")
+    } else {
+        format!("{reason}: check {}, and that the server is running and reachable", words.address)
     }
 }
 
@@ -199,29 +170,6 @@ fn client_config(target: &JoinTarget) -> Result<ClientConfig, String> {
         }),
     };
     tls::client_config(servers, identity, rustls::DEFAULT_VERSIONS)
-}
-
-/// Returns the certificate authorities of the operating system.
-///
-/// # Errors
-/// If the operating system has no list of certificate authorities.
-pub(super) fn trusted_by_system() -> Result<TrustedServers, String> {
-    let authorities = tls::system_authorities().map_err(|error| error.to_string())?;
-    authorities
-        .map(TrustedServers::Certificates)
-        .ok_or_else(|| "this system has no trusted certificate authorities: configure one".to_owned())
-}
-
-/// Connects to the address in the URL, whatever server name is verified.
-#[derive(Debug)]
-struct FixedResolver(Vec<SocketAddr>);
-
-impl Resolver for FixedResolver {
-    fn resolve(&self, _: &Uri, _: &Config, _: NextTimeout) -> Result<ResolvedSocketAddrs, ureq::Error> {
-        let mut addrs = self.empty();
-        self.0.iter().take(16).for_each(|addr| addrs.push(*addr));
-        if addrs.is_empty() { Err(ureq::Error::HostNotFound) } else { Ok(addrs) }
-    }
 }
 
 #[cfg(test)]
@@ -275,15 +223,23 @@ mod tests {
         assert!(error.starts_with("auto_join works in a pod"), "{error}");
     }
 
-    #[test]
-    fn errors_use_the_names_of_the_callers_settings() {
-        let untrusted = || ureq::Error::Rustls(rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer));
-        assert!(describe(&untrusted(), &JOINING).ends_with("see leader_ca_cert_file (or leader_ca_cert) and leader_tls_servername"));
-        assert!(describe(&untrusted(), &ACTIVATING).ends_with("see ca_file and ca_path"));
-        let target = JoinTarget { leader_api_addr: "ann:secret@p:8200".into(), ..JoinTarget::default() };
-        let refused = |token: Option<&Secret<String>>| post(&target, "sys/x", token, &json!({})).unwrap_err();
-        assert!(refused(None).starts_with("leader_api_addr \"p:8200\" must start with"));
-        assert!(refused(Some(&Secret::new("t".to_owned()))).starts_with("primary_api_addr \"p:8200\" must start with"));
+    #[tokio::test]
+    async fn errors_use_the_names_of_the_callers_settings() {
+        let (account, token) = (tempfile::tempdir().unwrap(), Secret::new("t".to_owned()));
+        let leader_ca_cert = rcgen::generate_simple_self_signed(["other".to_owned()]).unwrap().cert.pem();
+        let refused = async |leader_api_addr: &str, token| {
+            let target =
+                JoinTarget { leader_api_addr: leader_api_addr.into(), leader_ca_cert: leader_ca_cert.clone(), ..JoinTarget::default() };
+            post(&target, "sys/x", token, &json!({})).await.unwrap_err()
+        };
+        let untrusted = || api_server(account.path(), "200 OK", String::new()).0.server;
+        assert!(refused(&untrusted(), None).await.ends_with("see leader_ca_cert_file (or leader_ca_cert) and leader_tls_servername"));
+        assert!(refused(&untrusted(), Some(&token)).await.ends_with("see ca_file and ca_path"));
+        let plain = answering("HTTP/1.1 400 Bad Request\r\n\r\n").replace("http:", "https:");
+        assert!(refused(&plain, None).await.ends_with("use http://"));
+        assert!(refused("http://127.0.0.1:0", None).await.ends_with("check leader_api_addr, and that the server is running and reachable"));
+        assert!(refused("ann:secret@p:8200", None).await.starts_with("leader_api_addr \"p:8200\" must start with"));
+        assert!(refused("ann:secret@p:8200", Some(&token)).await.starts_with("primary_api_addr \"p:8200\" must start with"));
     }
 
     #[test]

@@ -69,24 +69,24 @@ impl KubernetesApi {
         Some(Self { server: format!("https://{host}:{port}"), account: ACCOUNT.into() })
     }
 
-    /// Sends a request and returns the response. Reads the token for each call, because it is short-lived and renewed in its file. Blocks.
+    /// Sends a request and returns the response. Reads the token for each call, because it is short-lived and renewed in its file.
     ///
     /// # Errors
     /// With a text for the operator, if the API server rejects the request or cannot be reached.
-    pub fn call(&self, method: &str, path: &str, content_type: &str, body: String) -> Result<String, String> {
+    pub async fn call(&self, method: &str, path: &str, content_type: &str, body: String) -> Result<String, String> {
         let file = self.account.join("token");
         let token = std::fs::read_to_string(&file).map(Secret::new).map_err(|error| format!("cannot read {}: {error}", file.display()))?;
         let authorization = Secret::new(format!("Bearer {}", token.expose().trim()));
         let server = RegistryClient { url: self.server.clone(), ca_file: Some(self.account.join("ca.crt")), ..RegistryClient::default() };
         let headers = [("Authorization", authorization.expose().as_str()), ("Content-Type", content_type)];
-        server.send(method, path, &headers, body)
+        server.send(method, path, &headers, body).await
     }
 
-    /// Returns the API addresses of all ready pods that `discovery` selects. Blocks.
+    /// Returns the API addresses of all ready pods that `discovery` selects.
     ///
     /// # Errors
     /// With a text for the operator, also if no pod is ready.
-    pub fn discover(&self, discovery: &AutoJoin) -> Result<Vec<String>, String> {
+    pub async fn discover(&self, discovery: &AutoJoin) -> Result<Vec<String>, String> {
         let encoded = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
         let path = format!(
             "/api/v1/namespaces/{}/pods?limit={PODS_MAX}&labelSelector={}&fieldSelector={}",
@@ -94,7 +94,7 @@ impl KubernetesApi {
             encoded(&discovery.label_selector),
             encoded(&discovery.field_selector)
         );
-        let list = self.call("GET", &path, "application/json", String::new())?;
+        let list = self.call("GET", &path, "application/json", String::new()).await?;
         let list: PodList = serde_json::from_str(&list).map_err(|error| format!("{} returned no list of pods: {error}", self.server))?;
         let ready = list.items.iter().map(|pod| &pod.status).filter(|status| status.is_ready());
         let ips = ready.map(|status| if discovery.uses_host_network { &status.host_ip } else { &status.pod_ip });
@@ -136,7 +136,8 @@ pub mod tests {
             let mut stream = BufReader::new(rustls::StreamOwned::new(rustls::ServerConnection::new(config).unwrap(), stream));
             let mut head = String::new();
             while !head.ends_with("\r\n\r\n") {
-                stream.read_line(&mut head).unwrap();
+                // A client that doesn't trust the certificate sends no request.
+                let Ok(1..) = stream.read_line(&mut head) else { return Default::default() };
             }
             let length = head.to_lowercase().split("content-length: ").nth(1).and_then(|rest| rest.lines().next()?.parse().ok());
             let mut body = vec![0; length.unwrap_or(0)];
@@ -152,19 +153,19 @@ pub mod tests {
         json!({ "status": { "podIP": ip, "hostIP": "10.9.9.9", "phase": phase, "conditions": [{ "type": "Ready", "status": ready }] } })
     }
 
-    #[test]
-    fn discovery_returns_the_ready_pods() {
+    #[tokio::test]
+    async fn discovery_returns_the_ready_pods() {
         let account = tempfile::tempdir().unwrap();
         let discovery = AutoJoin::parse("provider=k8s namespace=ns label_selector=\"a=b,c\"", "http", 0).unwrap();
         let pods = [pod("10.0.0.1", "Running", "True"), pod("10.0.0.2", "Running", "False"), pod("", "Pending", "False"), json!({})];
         let (api, serving) = api_server(account.path(), "200 OK", json!({ "items": pods }).to_string());
-        assert_eq!(api.discover(&discovery), Ok(vec!["http://10.0.0.1:8200".to_owned()]));
+        assert_eq!(api.discover(&discovery).await, Ok(vec!["http://10.0.0.1:8200".to_owned()]));
         let (head, _) = serving.join().unwrap();
         assert!(head.starts_with("GET /api/v1/namespaces/ns/pods?limit=100&labelSelector=a%3Db%2Cc&fieldSelector= HTTP/1.1\r\n"), "{head}");
         assert!(head.to_lowercase().contains("authorization: bearer of the pod\r\n"), "{head}");
 
         let (api, _serving) = api_server(account.path(), "200 OK", json!({ "items": [pod("10.0.0.2", "Running", "False")] }).to_string());
-        assert_eq!(api.discover(&discovery).unwrap_err(), "none of 1 selected pods in namespace ns is ready");
+        assert_eq!(api.discover(&discovery).await.unwrap_err(), "none of 1 selected pods in namespace ns is ready");
     }
 
     #[test]

@@ -111,6 +111,7 @@ impl Node {
         let kept = (dev_kv.is_none() || config.replication.kept_snapshots_path.is_some()).then(|| kept_snapshots(config, folder.path()));
         let silence = core::node::drill::Silence::default();
         let clock = super::clock::WatchedClock::new(Arc::new(coffer_types::SystemClock));
+        let connector = Arc::new(super::connector::Network::default());
         let deps = NodeDeps {
             store: store.clone(),
             raft: options,
@@ -119,12 +120,12 @@ impl Node {
             upstream,
             clock: clock.clone(),
             entropy: Arc::new(OsEntropy),
-            connector: Arc::new(super::connector::Network::default()),
+            connector: connector.clone(),
             me,
             identity: identity.clone(),
             join_client: Arc::new(HttpJoinClient { kubernetes: config.kubernetes.clone() }),
             primary_api: Arc::new(HttpPrimaryApi),
-            objects: Arc::new(S3),
+            objects: Arc::new(S3::new(connector)),
             keep: RetentionPolicy {
                 bytes: config.replication.keep_bytes.unwrap_or_else(|| default_wal_bytes(folder.path())),
                 age: config.replication.keep,

@@ -20,12 +20,10 @@ pub struct HttpPrimaryApi;
 #[async_trait]
 impl PrimaryApi for HttpPrimaryApi {
     async fn request(&self, target: &JoinTarget, path: &str, token: Option<&Secret<String>>, body: Option<Value>) -> Result<Value, String> {
-        let (target, path, token) = (target.clone(), path.to_owned(), token.cloned());
-        let call = tokio::task::spawn_blocking(move || match body {
-            Some(body) => post(&target, &path, token.as_ref(), &body),
-            None => get(&target, &path, token.as_ref()),
-        });
-        call.await.map_err(|error| error.to_string())?
+        match body {
+            Some(body) => post(target, path, token, &body).await,
+            None => get(target, path, token).await,
+        }
     }
 }
 

@@ -66,7 +66,9 @@ class Services:
             (self.folder / "vault.hcl").write_text(
                 f'disable_mlock = true\ncluster_addr = "https://127.0.0.1:{SERVER + 1}"\nstorage "raft" {{ path = "raft" }}\n'
             )
-            options.append("-config=vault.hcl")
+        else:
+            (self.folder / "vault.hcl").write_text('egress {\n  namespaces = ["*"]\n  networks = ["127.0.0.0/8"]\n}\n')
+        options.append("-config=vault.hcl")
         # Vault opens its listener before it creates the token and this mount.
         self.start("server", lambda: call(SERVER, "/v1/sys/mounts/secret"), program, "server", *options)
         if is_vault:

@@ -100,7 +100,7 @@ pub fn unreachable(route: &Route, method: &str, url: &str, error: &SendError) ->
         SendError::Dial(DialError::Tls { reason, .. }) | SendError::Broken(reason) => {
             explain_tls(reason, url).unwrap_or_else(|| error.to_string())
         }
-        SendError::Dial(DialError::Tunnel { .. }) => error.to_string(),
+        SendError::Dial(DialError::Tunnel { .. } | DialError::Forbidden { .. }) => error.to_string(),
     };
     CallError::Unreachable(format!("{verb} {url:?}: {reason}"))
 }

@@ -48,7 +48,7 @@ pub use context::{
 pub use durability::{Durability, DurabilityGate};
 pub use footprint::{Footprint, FootprintState, LogMark, MissingSites, ReadSet};
 pub use hold::{EXPIRY_HOLD_WARNING, Hold, RESTORE_HOLD_WARNING, ROTATION_HOLD_WARNING, stored_time};
-pub use host_access::{HostAccess, KmsLibrary};
+pub use host_access::{EgressRule, HostAccess, KmsLibrary};
 pub use namespaces::{NamespaceRow, Namespaces, hash_unlock_key, namespace_label};
 pub use node_state::NodeState;
 pub use parsed_rows::ParsedRows;

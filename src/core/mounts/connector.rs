@@ -8,14 +8,21 @@ use tokio::net::UdpSocket;
 
 use crate::base::NodeContext;
 use coffer_sdk::external::{ConnectionStream, Connector, ExternalError, HttpRequest, HttpResponse, TlsTrust};
-use coffer_types::Scope;
+use coffer_types::{Namespace, Scope};
 
-pub(super) struct FencedConnector(pub Arc<NodeContext>);
+pub(super) struct FencedConnector {
+    context: Arc<NodeContext>,
+    inner: Arc<dyn Connector>,
+}
 
 impl FencedConnector {
+    pub fn new(context: &Arc<NodeContext>, namespace: &Namespace) -> Self {
+        Self { context: context.clone(), inner: context.connector_for(namespace) }
+    }
+
     async fn permitted(&self) -> Result<&dyn Connector, ExternalError> {
-        self.0.permit_external_change(Scope::Local).await.map_err(|error| ExternalError::new(error.to_string()))?;
-        Ok(self.0.connector.as_ref())
+        self.context.permit_external_change(Scope::Local).await.map_err(|error| ExternalError::new(error.to_string()))?;
+        Ok(self.inner.as_ref())
     }
 }
 
@@ -39,18 +46,18 @@ impl Connector for FencedConnector {
         host: &str,
         trust: &TlsTrust,
     ) -> Result<Box<dyn ConnectionStream>, ExternalError> {
-        self.0.connector.secure(stream, host, trust).await
+        self.inner.secure(stream, host, trust).await
     }
 
     async fn shown_certificate(&self, stream: Box<dyn ConnectionStream>, host: &str, protocol: &str) -> Result<Vec<u8>, ExternalError> {
-        self.0.connector.shown_certificate(stream, host, protocol).await
+        self.inner.shown_certificate(stream, host, protocol).await
     }
 
     async fn resolve(&self, host: &str) -> Result<Vec<IpAddr>, ExternalError> {
-        self.0.connector.resolve(host).await
+        self.inner.resolve(host).await
     }
 
     fn name_servers(&self) -> Vec<SocketAddr> {
-        self.0.connector.name_servers()
+        self.inner.name_servers()
     }
 }

@@ -151,7 +151,7 @@ impl MountTable {
             default_ttl,
             max_ttl,
             entropy: self.context.entropy.clone(),
-            connector: Arc::new(super::connector::FencedConnector(self.context.clone())),
+            connector: Arc::new(super::connector::FencedConnector::new(&self.context, namespace)),
             passwords: self.passwords.in_namespace(&namespace.id),
             database_plugins: Some(self.plugins.databases.clone()),
             accounts: Some(self.accounts.clone()),

@@ -19,7 +19,11 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tower::{ServiceExt as _, service_fn};
 
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+use crate::networks::AllowedNetworks;
+use crate::tls_stream::LenientTlsStream;
+
+/// Byte stream to and from a server.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
@@ -29,6 +33,8 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 pub enum DialError {
     #[error("{host}: {reason}")]
     Lookup { host: String, reason: String },
+    #[error("{host}: this namespace may not connect to {address}: see the stanza egress of the server's configuration")]
+    Forbidden { host: String, address: IpAddr },
     #[error("{address}: {reason}")]
     Connect { address: String, reason: String, kind: io::ErrorKind },
     #[error("TLS to {host}: {reason}")]
@@ -48,22 +54,38 @@ pub(crate) fn authority(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-/// Returns the addresses of `host`.
+/// Returns the addresses of `host` that are in `networks`.
 ///
 /// # Errors
-/// If the name is unknown, or after `limit`.
-pub async fn resolve(host: &str, limit: Duration) -> Result<Vec<IpAddr>, DialError> {
+/// If the name is unknown or has no such address, or after `limit`.
+pub async fn resolve(host: &str, networks: &AllowedNetworks, limit: Duration) -> Result<Vec<IpAddr>, DialError> {
     let failed = |reason: String| DialError::Lookup { host: host.to_owned(), reason };
     let addresses = timeout(limit, lookup_host((host, 0))).await.map_err(|_| failed("name resolution timed out".to_owned()))?;
-    Ok(addresses.map_err(|error| failed(error.to_string()))?.map(|address| address.ip()).collect())
+    let addresses = addresses.map_err(|error| failed(error.to_string()))?.map(|address| address.ip());
+    let (allowed, forbidden): (Vec<_>, Vec<_>) = addresses.partition(|address| networks.contains(*address));
+    match forbidden.first() {
+        Some(&address) if allowed.is_empty() => Err(DialError::Forbidden { host: host.to_owned(), address }),
+        _ => Ok(allowed),
+    }
 }
 
-/// Connects to the first address of `host` that responds.
+/// Checks a host that a proxy will resolve. Only a list needs a lookup: behind a proxy, a machine may have no DNS for other networks.
+pub(crate) async fn check_for_proxy(host: &str, networks: &AllowedNetworks, limit: Duration) -> Result<(), DialError> {
+    let addresses = match (host.parse(), networks) {
+        (Ok(address), _) => vec![address],
+        (Err(_), AllowedNetworks::Only(_)) => resolve(host, &AllowedNetworks::All, limit).await?,
+        (Err(_), AllowedNetworks::All | AllowedNetworks::Remote) => Vec::new(),
+    };
+    let forbidden = addresses.into_iter().find(|address| !networks.contains(*address));
+    forbidden.map_or(Ok(()), |address| Err(DialError::Forbidden { host: host.to_owned(), address }))
+}
+
+/// Connects to the first address of `host` in `networks` that responds.
 ///
 /// # Errors
 /// If the lookup or the connection fails, or takes longer than `limit`.
-pub async fn connect(host: &str, port: u16, limit: Duration) -> Result<TcpStream, DialError> {
-    let addresses = resolve(host, limit).await?.into_iter().map(|address| SocketAddr::new(address, port));
+pub async fn connect(host: &str, port: u16, networks: &AllowedNetworks, limit: Duration) -> Result<TcpStream, DialError> {
+    let addresses = resolve(host, networks, limit).await?.into_iter().map(|address| SocketAddr::new(address, port));
     connect_to_any(addresses.collect(), limit).await.map_err(|error| DialError::connect(authority(host, port), &error))
 }
 
@@ -87,6 +109,20 @@ async fn connect_to_any(addresses: Vec<SocketAddr>, limit: Duration) -> io::Resu
 ///
 /// # Errors
 /// If the handshake fails, or takes longer than `limit`.
+pub async fn secure(
+    stream: Box<dyn Stream>,
+    host: &str,
+    name: &str,
+    config: Arc<ClientConfig>,
+    limit: Duration,
+) -> Result<Box<dyn Stream>, DialError> {
+    Ok(Box::new(LenientTlsStream(handshake(stream, host, name, config, limit).await?)))
+}
+
+/// Starts TLS as [`secure`] does, for callers that inspect the session.
+///
+/// # Errors
+/// As [`secure`].
 pub async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
     stream: S,
     host: &str,

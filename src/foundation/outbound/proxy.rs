@@ -16,7 +16,8 @@ use percent_encoding::percent_decode_str;
 use rustls::ClientConfig;
 use url::Url;
 
-use crate::dial::{DialError, Stream, authority, connect, handshake};
+use crate::dial::{DialError, Stream, authority, connect, secure};
+use crate::networks::AllowedNetworks;
 
 /// An HTTP proxy.
 pub struct HttpProxy {
@@ -60,11 +61,11 @@ impl HttpProxy {
 
     /// Opens a connection that ends at the proxy.
     pub(crate) async fn connect(&self, limit: Duration) -> Result<Box<dyn Stream>, DialError> {
-        let stream = connect(&self.host, self.port, limit).await?;
-        Ok(match &self.tls {
-            Some(config) => Box::new(handshake(stream, &self.host, "", config.clone(), limit).await?),
-            None => Box::new(stream),
-        })
+        let stream = Box::new(connect(&self.host, self.port, &AllowedNetworks::All, limit).await?);
+        match &self.tls {
+            Some(config) => secure(stream, &self.host, "", config.clone(), limit).await,
+            None => Ok(stream),
+        }
     }
 
     /// Opens a tunnel to a server.
@@ -153,16 +154,26 @@ mod tests {
     async fn a_request_without_tls_is_forwarded_with_its_url_and_the_credentials() {
         let proxy = parse(&format!("user:p%40ss@{}", start_proxy().await)).unwrap();
         assert!(proxy.credentials().unwrap().is_sensitive());
-        let client = HttpClient::new(ClientSettings {
-            route: Route::Proxy(proxy),
-            tls: None,
-            server_name: String::new(),
-            connect_timeout: LIMIT,
-            idle_timeout: LIMIT,
-            idle_max: 0,
-        });
+        let client = HttpClient::new(ClientSettings { route: Route::Proxy(proxy), ..ClientSettings::direct(None, LIMIT) });
         let response = client.send(Request::get("http://idp.example/keys").body(Empty::<Bytes>::new()).unwrap()).await.unwrap();
         assert_eq!(response.collect().await.unwrap().to_bytes(), "GET http://idp.example/keys HTTP/1.1");
+    }
+
+    #[tokio::test]
+    async fn a_proxy_receives_no_request_for_a_forbidden_address() {
+        let address = start_proxy().await;
+        let send = async |networks, url: &str| {
+            let route = Route::Proxy(parse(&format!("user:p%40ss@{address}")).unwrap());
+            let client = HttpClient::new(ClientSettings { route, networks, ..ClientSettings::direct(None, LIMIT) });
+            client.send(Request::get(url).body(Empty::<Bytes>::new()).unwrap()).await.map(drop).map_err(|error| error.to_string())
+        };
+        let only = || AllowedNetworks::Only(["192.0.2.0/24".parse().unwrap()].into());
+        assert_eq!(send(only(), "http://192.0.2.1/").await, Ok(()));
+        assert_eq!(send(AllowedNetworks::Remote, "http://idp.example/").await, Ok(()));
+        for (networks, url) in [(only(), "http://198.51.100.1/"), (only(), "http://localhost/"), (AllowedNetworks::Remote, "http://[::1]/")]
+        {
+            assert!(send(networks, url).await.unwrap_err().contains("may not connect"), "{url}");
+        }
     }
 
     #[test]

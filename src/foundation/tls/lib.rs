@@ -5,14 +5,12 @@
 mod any_certificate;
 mod client;
 mod files;
-mod https;
 mod server;
 mod trusted;
 
 pub use any_certificate::AnyCertificate;
 pub use client::{ClientIdentity, TrustedServers, client_config};
 pub use files::{FileError, certificates, private_key, system_authorities};
-pub use https::agent;
 pub use server::{CipherSuites, server_config, trusted_clients};
 
 use std::sync::{Arc, LazyLock};

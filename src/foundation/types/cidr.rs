@@ -6,7 +6,7 @@ use std::str::FromStr;
 use ipnet::IpNet;
 
 /// A network, or a single address.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Cidr(IpNet);
 
 /// Text that isn't a network.

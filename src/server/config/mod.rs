@@ -48,6 +48,7 @@ const SHAPE: Shape = Shape {
     unlabeled: &[
         "telemetry",
         "replication",
+        "egress",
         "retry_join",
         "profiling",
         "reporting",
@@ -153,7 +154,7 @@ pub struct Config {
     pub(super) memory: MemoryBudget,
     /// Settings of external plugins.
     pub plugins: coffer_plugin::HostConfig,
-    /// Stanzas `kms_library`, and the setting `cloud_identity_namespaces`.
+    /// Stanzas `kms_library` and `egress`, and the setting `cloud_identity_namespaces`.
     pub host_access: coffer_core::base::HostAccess,
     /// Whether `sys/metrics` is enabled.
     pub has_metrics: bool,

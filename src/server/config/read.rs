@@ -6,8 +6,8 @@ use super::{Config, ConfigError, StorageKind, initialize, listener, lockout, reg
 use crate::server::kubernetes_api::KubernetesApi;
 use crate::server::memory;
 use coffer_config_file::{Stanza, StanzaReader, fill_address};
-use coffer_core::base::KmsLibrary;
-use coffer_types::{Ttl, parse_lenient_bool};
+use coffer_core::base::{EgressRule, KmsLibrary};
+use coffer_types::{Cidr, Ttl, parse_lenient_bool};
 
 /// Half of the time after which the package's unit kills a server.
 const DRAIN_TIME_MAX: Ttl = Ttl(30);
@@ -78,6 +78,7 @@ pub fn merge(config: &mut Config, file: &str, root: &Stanza) -> Result<(), Confi
                 config.storage = Some(storage::read(config, file, block)?);
             }
             "kms_library" if block.label == "pkcs11" => kms_library(config, file, block)?,
+            "egress" => egress(config, file, block)?,
             "telemetry" => telemetry(config, file, block)?,
             "replication" => replication(config, file, block)?,
             "user_lockout" => lockout::read(config, file, block)?,
@@ -131,6 +132,19 @@ fn kms_library(config: &mut Config, file: &str, block: &Stanza) -> Result<(), Co
         config.warnings.push(format!("{file}: {path} is missing, so the keys of kms_library {name:?} are unavailable"));
     }
     config.host_access.libraries.push(KmsLibrary { name, path, namespaces: fields.texts("namespaces")? });
+    fields.finish(&mut config.warnings);
+    Ok(())
+}
+
+fn egress(config: &mut Config, file: &str, block: &Stanza) -> Result<(), ConfigError> {
+    let invalid = |text: String| ConfigError::at(file, block.line, text);
+    let mut fields = StanzaReader::of(file, block);
+    let (namespaces, networks) = (fields.texts("namespaces")?, fields.texts("networks")?);
+    if namespaces.is_empty() || namespaces.iter().any(|pattern| matches!(pattern.trim_matches('/'), "" | "root")) {
+        return Err(invalid("egress needs namespaces other than root, such as [\"team\"]".to_owned()));
+    }
+    let networks = networks.iter().map(|network| network.parse::<Cidr>().map_err(|error| invalid(format!("networks of egress: {error}"))));
+    config.host_access.egress.push(EgressRule { namespaces, networks: networks.collect::<Result<_, _>>()? });
     fields.finish(&mut config.warnings);
     Ok(())
 }

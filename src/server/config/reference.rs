@@ -392,6 +392,14 @@ pub const STANZAS: &[StanzaKeys] = &[
         ],
     },
     StanzaKeys {
+        title: "egress",
+        help: "The [networks that namespaces may reach](../tasks/namespaces.md#limit-a-tenants-connections). May be repeated.",
+        keys: &[
+            key("namespaces", "", "Namespaces other than root, such as `[\"team\", \"shop-*\"]`. Required"),
+            key("networks", "", "Addresses and CIDR blocks. Without any, the namespaces connect to nothing"),
+        ],
+    },
+    StanzaKeys {
         title: "kms_library \"pkcs11\"",
         help: "A PKCS #11 library for [managed keys](../tasks/managed-keys.md). May be repeated.",
         keys: &[
@@ -467,6 +475,7 @@ seal "ocikms" { }
 seal "pkcs11" { }
 seal "static" { }
 replication { }
+egress { namespaces = ["a"] }
 initialize "a" { request "b" { operation = "read" path = "c" } }
 user_lockout "all" { }
 service_registration "consul" { }

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use async_trait::async_trait;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value, json};
 
@@ -59,11 +60,11 @@ impl ConsulRegistry {
         format!("{}:vault-sealed-check", self.id())
     }
 
-    fn send(&self, path: &str, body: &Value) -> Result<(), String> {
+    async fn send(&self, path: &str, body: &Value) -> Result<(), String> {
         let secrets = [("X-Consul-Token", &self.settings.token), ("Authorization", &self.settings.credentials)];
         let secrets = secrets.into_iter().filter_map(|(name, secret)| Some((name, secret.as_ref()?.expose().as_str())));
         let headers: Vec<_> = secrets.chain([("Content-Type", "application/json")]).collect();
-        self.settings.agent.send("PUT", path, &headers, body.to_string()).map(|_| ())
+        self.settings.agent.send("PUT", path, &headers, body.to_string()).await.map(drop)
     }
 
     fn registration(&self, now: HealthKind) -> Value {
@@ -113,6 +114,7 @@ fn check(now: HealthKind) -> (&'static str, &'static str) {
     }
 }
 
+#[async_trait]
 impl Registry for ConsulRegistry {
     fn name(&self) -> &'static str {
         "consul"
@@ -123,17 +125,17 @@ impl Registry for ConsulRegistry {
         self.settings.check_timeout / 2
     }
 
-    fn update(&self, last_reported: Option<NodeHealth>, NodeHealth { kind: now, .. }: NodeHealth) -> Result<(), String> {
+    async fn update(&self, last_reported: Option<NodeHealth>, NodeHealth { kind: now, .. }: NodeHealth) -> Result<(), String> {
         if last_reported.is_some_and(|last_reported| tags(last_reported.kind, &[]) == tags(now, &[])) {
             let (status, output) = check(now);
             let path = format!("/v1/agent/check/update/{}", encoded(&self.check_id()));
-            return self.send(&path, &json!({ "Status": status, "Output": output }));
+            return self.send(&path, &json!({ "Status": status, "Output": output })).await;
         }
-        self.send("/v1/agent/service/register?replace-existing-checks=true", &self.registration(now))
+        self.send("/v1/agent/service/register?replace-existing-checks=true", &self.registration(now)).await
     }
 
-    fn deregister(&self) -> Result<(), String> {
-        self.send(&format!("/v1/agent/service/deregister/{}", encoded(&self.id())), &Value::Null)
+    async fn deregister(&self) -> Result<(), String> {
+        self.send(&format!("/v1/agent/service/deregister/{}", encoded(&self.id())), &Value::Null).await
     }
 }
 

@@ -3,18 +3,19 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use http::Request;
+use http_body_util::Full;
 use rustls::ClientConfig;
-use ureq::Agent;
-use ureq::http::Request;
-use ureq::unversioned::resolver::DefaultResolver;
 
-use crate::server::join_client::trusted_by_system;
+use crate::server::connector::trusted_by_system;
+use crate::server::http_client::exchange;
+use coffer_outbound::ClientSettings;
 use coffer_tls::{self as tls, ClientIdentity, TrustedServers};
 
 /// Timeout of a call.
 const CALL_MAX: Duration = Duration::from_secs(3);
 /// Maximum size of a response, in bytes: a list of 500 pods.
-const RESPONSE_BYTES_MAX: u64 = 32 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Maximum length of an error text from the registry.
 const ERROR_BYTES_MAX: usize = 300;
 
@@ -32,30 +33,21 @@ pub struct RegistryClient {
 }
 
 impl RegistryClient {
-    /// Sends `body` to `path` with these headers, and returns the response. Blocks.
+    /// Sends `body` to `path` with these headers, and returns the response.
     ///
     /// # Errors
     /// With a text for the operator, if the registry rejects the request or cannot be reached.
-    pub fn send(&self, method: &str, path: &str, headers: &[(&str, &str)], body: String) -> Result<String, String> {
-        let config = Agent::config_builder()
-            .timeout_global(Some(CALL_MAX))
-            .http_status_as_error(false)
-            .max_redirects(0)
-            .proxy(None)
-            .user_agent(concat!("coffer/", env!("CARGO_PKG_VERSION")));
+    pub async fn send(&self, method: &str, path: &str, headers: &[(&str, &str)], body: String) -> Result<String, String> {
         let tls = self.url.starts_with("https:").then(|| self.client_config()).transpose()?;
-        let agent = tls::agent(config.build(), tls, DefaultResolver::default());
-        let mut request = Request::builder().method(method).uri(format!("{}{path}", self.url));
-        for (name, value) in headers {
-            request = request.header(*name, *value);
-        }
-        let request = request.body(body).map_err(|error| format!("{}: {error}", self.url))?;
-        let mut response = agent.run(request).map_err(|error| format!("{}: {error}", self.url))?;
+        let request = Request::builder().method(method).uri(format!("{}{path}", self.url));
+        let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+        let request = request.body(Full::from(body)).map_err(|error| format!("{}: {error}", self.url))?;
+        let response = exchange(ClientSettings::direct(tls, CALL_MAX), request, RESPONSE_BYTES_MAX, CALL_MAX).await;
+        let response = response.map_err(|error| format!("{}: {error}", self.url))?;
+        let text = String::from_utf8_lossy(response.body());
         if response.status().is_success() {
-            let text = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_string();
-            return text.map_err(|error| format!("{}: {error}", self.url));
+            return Ok(text.into_owned());
         }
-        let text = response.body_mut().with_config().limit(ERROR_BYTES_MAX as u64 * 10).read_to_string().unwrap_or_default();
         let text: String = text.trim().chars().take(ERROR_BYTES_MAX).collect();
         Err(format!("{} returned status {} for {method} {path}: {text}", self.url, response.status().as_u16()))
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use async_trait::async_trait;
 use serde_json::{Value, json};
 
 use super::Registry;
@@ -24,10 +25,10 @@ pub struct Kubernetes {
 }
 
 impl Kubernetes {
-    fn patch(&self, labels: &Value) -> Result<(), String> {
+    async fn patch(&self, labels: &Value) -> Result<(), String> {
         let path = format!("/api/v1/namespaces/{}/pods/{}", self.namespace, self.pod_name);
         let body = json!({ "metadata": { "labels": labels } }).to_string();
-        self.api.call("PATCH", &path, "application/merge-patch+json", body).map(|_| ())
+        self.api.call("PATCH", &path, "application/merge-patch+json", body).await.map(drop)
     }
 }
 
@@ -43,6 +44,7 @@ fn labels(NodeHealth { kind: now, leads_dr_secondary }: NodeHealth) -> Value {
     })
 }
 
+#[async_trait]
 impl Registry for Kubernetes {
     fn name(&self) -> &'static str {
         "kubernetes"
@@ -52,13 +54,13 @@ impl Registry for Kubernetes {
         REPEAT
     }
 
-    fn update(&self, _: Option<NodeHealth>, now: NodeHealth) -> Result<(), String> {
-        self.patch(&labels(now))
+    async fn update(&self, _: Option<NodeHealth>, now: NodeHealth) -> Result<(), String> {
+        self.patch(&labels(now)).await
     }
 
     /// Returns the labels of a stopped node, as Vault sets them.
-    fn deregister(&self) -> Result<(), String> {
-        self.patch(&labels(HealthKind::Uninitialized.into()))
+    async fn deregister(&self) -> Result<(), String> {
+        self.patch(&labels(HealthKind::Uninitialized.into())).await
     }
 }
 
@@ -67,13 +69,13 @@ mod tests {
     use super::*;
     use crate::server::kubernetes_api::tests::api_server;
 
-    #[test]
-    fn the_pod_is_labelled_with_the_credentials_of_its_service_account() {
+    #[tokio::test]
+    async fn the_pod_is_labelled_with_the_credentials_of_its_service_account() {
         let account = tempfile::tempdir().unwrap();
         let pod = |api| Kubernetes { api, namespace: "ns".into(), pod_name: "vault-0".into() };
         let labels = |body: &str| serde_json::from_str::<Value>(body).unwrap()["metadata"]["labels"].clone();
         let (api, serving) = api_server(account.path(), "200 OK", "{}".into());
-        pod(api).update(None, NodeHealth { kind: HealthKind::Closed, leads_dr_secondary: true }).unwrap();
+        pod(api).update(None, NodeHealth { kind: HealthKind::Closed, leads_dr_secondary: true }).await.unwrap();
         let (head, body) = serving.join().unwrap();
         assert!(head.starts_with("PATCH /api/v1/namespaces/ns/pods/vault-0 HTTP/1.1\r\n"), "{head}");
         let head = head.to_lowercase();
@@ -88,7 +90,7 @@ mod tests {
         assert_eq!(labels(&body), expected);
 
         let (api, serving) = api_server(account.path(), "403 Forbidden", "{}".into());
-        let refused = pod(api).deregister().unwrap_err();
+        let refused = pod(api).deregister().await.unwrap_err();
         assert!(
             refused.contains("returned status 403 for PATCH /api/v1/namespaces/ns/pods/vault-0") && !refused.contains("of the pod"),
             "{refused}"

@@ -9,6 +9,7 @@ pub mod kubernetes;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
 use metrics::gauge;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -16,7 +17,6 @@ use tokio_util::sync::CancellationToken;
 pub use endpoint::RegistryClient;
 
 use coffer_core::node::health::NodeHealth;
-use coffer_pool::run_blocking;
 use coffer_telemetry::LogRateLimit;
 use coffer_types::Backoff;
 
@@ -28,7 +28,8 @@ const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::fr
 /// How long shutdown may wait for a registry.
 const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A service registry. Its calls block.
+/// A service registry.
+#[async_trait]
 pub trait Registry: Send + Sync + 'static {
     /// Returns the name in the configuration.
     fn name(&self) -> &'static str;
@@ -38,12 +39,12 @@ pub trait Registry: Send + Sync + 'static {
     ///
     /// # Errors
     /// With a text for the operator.
-    fn update(&self, last_reported: Option<NodeHealth>, now: NodeHealth) -> Result<(), String>;
+    async fn update(&self, last_reported: Option<NodeHealth>, now: NodeHealth) -> Result<(), String>;
     /// Deregisters this node, which is shutting down.
     ///
     /// # Errors
     /// With a text for the operator.
-    fn deregister(&self) -> Result<(), String>;
+    async fn deregister(&self) -> Result<(), String>;
 }
 
 /// Keeps `registry` up to date until `stop`.
@@ -51,8 +52,8 @@ pub async fn run(registry: Arc<dyn Registry>, mut health: watch::Receiver<NodeHe
     let name = registry.name();
     let (mut last_reported, mut backoff, log_limit) = (None, RETRY_BACKOFF, LogRateLimit::default());
     loop {
-        let (now, to) = (*health.borrow_and_update(), registry.clone());
-        let result = run_blocking(move || to.update(last_reported, now)).await.map_err(|error| error.to_string()).flatten();
+        let now = *health.borrow_and_update();
+        let result = registry.update(last_reported, now).await;
         gauge!(UP_TO_DATE, "registry" => name).set(f64::from(u8::from(result.is_ok())));
         let pause = match result {
             Ok(()) => {
@@ -77,11 +78,10 @@ pub async fn run(registry: Arc<dyn Registry>, mut health: watch::Receiver<NodeHe
             Ok(()) = health.changed() => {}
         }
     }
-    let left = tokio::time::timeout(DEREGISTER_TIMEOUT, run_blocking(move || registry.deregister())).await;
-    match left {
-        Ok(Ok(Ok(()))) => tracing::info!(registry = name, "deregistered this node"),
-        Ok(Ok(Err(why))) => tracing::warn!(registry = name, why, "failed to deregister this node"),
-        _ => tracing::warn!(registry = name, "timed out deregistering this node"),
+    match tokio::time::timeout(DEREGISTER_TIMEOUT, registry.deregister()).await {
+        Ok(Ok(())) => tracing::info!(registry = name, "deregistered this node"),
+        Ok(Err(why)) => tracing::warn!(registry = name, why, "failed to deregister this node"),
+        Err(_) => tracing::warn!(registry = name, "timed out deregistering this node"),
     }
 }
 
@@ -96,6 +96,7 @@ mod tests {
     #[derive(Default)]
     struct FlakyRegistry(Mutex<Vec<(Option<NodeHealth>, Option<NodeHealth>)>>);
 
+    #[async_trait]
     impl Registry for FlakyRegistry {
         fn name(&self) -> &'static str {
             "moody"
@@ -103,12 +104,12 @@ mod tests {
         fn refresh_interval(&self) -> Duration {
             Duration::from_secs(3600)
         }
-        fn update(&self, last_reported: Option<NodeHealth>, now: NodeHealth) -> Result<(), String> {
+        async fn update(&self, last_reported: Option<NodeHealth>, now: NodeHealth) -> Result<(), String> {
             let mut updates = self.0.lock();
             updates.push((last_reported, Some(now)));
             if updates.len() == 1 { Err("not today".to_owned()) } else { Ok(()) }
         }
-        fn deregister(&self) -> Result<(), String> {
+        async fn deregister(&self) -> Result<(), String> {
             self.0.lock().push((None, None));
             Ok(())
         }

@@ -31,7 +31,7 @@ pub async fn wait_until_founder(seal: Arc<Seal>, targets: &[JoinTarget]) {
 
 async fn query(target: JoinTarget) -> Result<SelfInitStatus, String> {
     let name = target.name();
-    let response = tokio::task::spawn_blocking(move || join_client::seal_status(&target)).await.map_err(|error| error.to_string())?;
+    let response = join_client::seal_status(&target).await;
     let status = response.map_err(|reason| format!("every node of retry_join must respond: {reason}"))?;
     if status["initialized"] == true {
         return Err(format!("{name} has a cluster, which this node joins once it has an active node"));

@@ -33,6 +33,9 @@ impl Deref for Node {
 }
 
 impl Node {
+    /// The stanza with which tenants reach the services of a test.
+    pub const EGRESS: &str = "egress {\n  namespaces = [\"*\"]\n  networks = [\"127.0.0.0/8\", \"::1\"]\n}\n";
+
     /// Writes the configuration of a node that joins the others automatically. Doesn't start it.
     pub fn new(folder: &Path, cluster: &str, name: &str, port: u16, others: &[u16]) -> Self {
         let folder = std::path::absolute(folder).unwrap();
@@ -44,9 +47,10 @@ impl Node {
             "cluster_name = \"{cluster}\"\napi_addr = \"http://127.0.0.1:{port}\"\ncluster_addr = \"https://127.0.0.1:{cluster_port}\"\n\
              disable_mlock = true\nlog_level = \"info\"\n\
              listener \"tcp\" {{\n  address = \"127.0.0.1:{port}\"\n  cluster_address = \"127.0.0.1:{cluster_port}\"\n  tls_disable = true\n  telemetry {{ unauthenticated_metrics_access = true }}\n}}\n\
-             storage \"raft\" {{\n  path = \"{path}\"\n  node_id = \"{name}\"\n{joins}}}\n",
+             storage \"raft\" {{\n  path = \"{path}\"\n  node_id = \"{name}\"\n{joins}}}\n{egress}",
             cluster_port = port + 1,
             path = data.display(),
+            egress = Self::EGRESS,
         );
         let config = folder.join(format!("{name}.hcl"));
         fs::write(&config, text).unwrap();

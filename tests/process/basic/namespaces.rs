@@ -1,6 +1,7 @@
 //! Namespaces of real servers: two replicating clusters here, and a single cluster in the modules.
 
 mod api;
+mod egress;
 mod host;
 
 use serde_json::json;

@@ -54,6 +54,34 @@ fn into_a_bucket(storage: &Storage, folder: &Path) -> Cluster {
 
 mod minio {
     use super::*;
+    use crate::support::faulty_proxy::{Fault, FaultyProxy};
+
+    #[test]
+    fn a_snapshot_through_a_proxy_is_saved_once_and_verified_despite_each_fault() {
+        let (storage, folder) = (Storage::minio(), tempfile::tempdir().unwrap());
+        let relay = FaultyProxy::to(&storage.address);
+        let cluster = Cluster::start_with(folder.path(), "blue", 1, |node| node.env.push(("HTTP_PROXY", relay.url.clone())));
+        let (node, root) = (cluster.active(), &cluster.root);
+        node.put_ok("sys/mounts/kv", root, &json!({ "type": "kv" }));
+        (0..17).for_each(|number| drop(node.put_ok(&format!("kv/{number}"), root, &json!({ "filler": "x".repeat(1_000_000) }))));
+        relay.add("PUT partNumber=1", Fault::Error(400, "RequestTimeout"));
+        relay.add("POST uploadId=", Fault::Error(200, "InternalError"));
+        relay.add("POST uploadId=", Fault::CutAfter(0));
+        relay.add("GET .snap?", Fault::Error(503, "SlowDown"));
+        relay.add("GET .snap?", Fault::CutAfter(3_000_000));
+        let settings = json!({
+            "interval": "1s", "retain": 1, "storage_type": "aws-s3", "aws_s3_bucket": BUCKET, "aws_s3_region": REGION,
+            "aws_s3_endpoint": "s3.corp.test", "aws_s3_disable_tls": true, "aws_s3_force_path_style": true,
+            "aws_access_key_id": ACCESS_KEY, "aws_secret_access_key": SECRET_KEY,
+        });
+        node.put_ok(&format!("{CONFIG}/s3"), root, &settings);
+        let log = || std::fs::read_to_string(node.log_path()).unwrap();
+        wait_until("a snapshot has ended", TIMEOUT, || log().contains("an automated snapshot"));
+        assert!(relay.is_done() && !log().contains("snapshot failed") && !log().contains("failed to verify"), "{}", log());
+
+        (0..5).for_each(|_| relay.add("GET .snap?", Fault::Error(503, "SlowDown")));
+        wait_until("an unread snapshot keeps older ones", TIMEOUT, || log().contains("SlowDown. Older snapshots were kept"));
+    }
 
     #[test]
     fn a_bucket_of_minio_receives_snapshots() {

@@ -17,6 +17,7 @@ pub mod deployment;
 pub mod divergence;
 pub mod dr;
 pub mod failing_primary;
+pub mod faulty_proxy;
 pub mod follow;
 pub mod hosts;
 pub mod hsm;

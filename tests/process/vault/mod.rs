@@ -2,6 +2,7 @@
 
 mod agents;
 mod consumers;
+mod fresh_servers;
 mod moto {
     mod mount_identity;
 }

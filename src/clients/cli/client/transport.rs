@@ -9,7 +9,7 @@ use bytes::Bytes;
 use http::request::Builder;
 use http::{Request, Response, Uri, header};
 use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
+use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use parking_lot::Mutex;
 
@@ -19,7 +19,7 @@ use crate::call_error::{CallError, unreachable};
 use crate::failure::Failure;
 use crate::sites::SiteRequest;
 use crate::{route, tls};
-use coffer_outbound::{ClientSettings, HttpClient, HttpProxy, Route, SendError};
+use coffer_outbound::{AllowedNetworks, ClientSettings, HttpClient, HttpProxy, Route, SendError};
 use coffer_types::Secret;
 use coffer_types::http_proxy::proxy_for;
 
@@ -49,14 +49,7 @@ pub(super) fn body_of(bytes: Bytes) -> RequestBody {
 }
 
 pub(super) async fn read_body(response: Response<Incoming>) -> Result<Response<Vec<u8>>, SendError> {
-    let (head, body) = response.into_parts();
-    let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(|error| {
-        if error.is::<LengthLimitError>() {
-            return SendError::Broken(format!("the response has more than {RESPONSE_BYTES_MAX} bytes"));
-        }
-        SendError::broken(&*error)
-    })?;
-    Ok(Response::from_parts(head, body.to_bytes().into()))
+    Ok(coffer_outbound::read_body(response, RESPONSE_BYTES_MAX).await?.map(Vec::from))
 }
 
 impl Client {
@@ -171,6 +164,7 @@ impl Client {
             server_name: self.connection.server_name.clone().unwrap_or_default(),
             connect_timeout: self.connection.timeout,
             idle_timeout: IDLE_TIMEOUT,
+            networks: AllowedNetworks::All,
             idle_max: if self.connection.closes_idle { 0 } else { IDLE_CONNECTIONS_MAX },
         }))
     }

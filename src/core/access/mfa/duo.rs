@@ -11,7 +11,7 @@ use crate::base::NodeContext;
 use coffer_crypto::hash::Hash;
 use coffer_sdk::base64;
 use coffer_sdk::external::json_api::secret_header;
-use coffer_sdk::external::{ExternalError, ExternalRequest, TlsTrust, call};
+use coffer_sdk::external::{Connector, ExternalError, ExternalRequest, TlsTrust, call};
 
 /// Fields of a request. The signature needs them in order.
 type Parameters<'a> = BTreeMap<&'static str, &'a str>;
@@ -22,7 +22,7 @@ pub(super) async fn verify(ctx: &NodeContext, account: &DuoAccount, challenge: &
     let mut parameters = Parameters::from([("username", challenge.username)]);
     parameters.extend(address.as_deref().map(|address| ("ipaddr", address)));
     // Duo's policy may decide without a factor.
-    let mut response = post(ctx, account, "/auth/v2/preauth", &parameters, ExternalRequest::default()).await?;
+    let mut response = post(ctx, challenge.connector, account, "/auth/v2/preauth", &parameters, ExternalRequest::default()).await?;
     if response["result"] == "auth" {
         match challenge.passcode {
             Some(passcode) => parameters.extend([("factor", "passcode"), ("passcode", passcode)]),
@@ -33,7 +33,7 @@ pub(super) async fn verify(ctx: &NodeContext, account: &DuoAccount, challenge: &
         }
         // Duo responds when the user has decided. The caller's deadline expires before this timeout.
         let waiting = ExternalRequest { patience: 2 * APPROVAL_MAX, ..ExternalRequest::default() };
-        response = post(ctx, account, "/auth/v2/auth", &parameters, waiting).await?;
+        response = post(ctx, challenge.connector, account, "/auth/v2/auth", &parameters, waiting).await?;
     }
     match response["result"].as_str() {
         Some("allow") => Ok(Verdict::Approved),
@@ -47,6 +47,7 @@ pub(super) async fn verify(ctx: &NodeContext, account: &DuoAccount, challenge: &
 /// Sends a signed request with the limits of `limits`, and returns the member `response`.
 async fn post(
     ctx: &NodeContext,
+    connector: &dyn Connector,
     account: &DuoAccount,
     path: &str,
     parameters: &Parameters<'_>,
@@ -60,7 +61,7 @@ async fn post(
     ];
     let url = format!("https://{}{path}", account.api_hostname);
     let request = ExternalRequest { method: Method::POST, url, headers, body: form.into(), ..limits };
-    let response = call(ctx.connector.as_ref(), request, &TlsTrust::default()).await?;
+    let response = call(connector, request, &TlsTrust::default()).await?;
     let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
     if response.status != 200 || body["stat"] != "OK" {
         return Err(ExternalError(format!("Duo returned status {}: {}", response.status, text(&body["message"]))));

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use super::providers::{Challenge, Verdict, encoded};
 use super::rows::OktaAccount;
+use coffer_sdk::external::ExternalError;
 use coffer_sdk::external::okta::OktaClient;
-use coffer_sdk::external::{Connector, ExternalError};
 
 /// Interval between requests for the status of a push notification.
 const POLL_INTERVAL: Duration = Duration::from_millis(if cfg!(test) { 5 } else { 1000 });
@@ -15,9 +15,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(if cfg!(test) { 5 } else {
 const WRONG_PASSCODE: &str = "E0000068";
 
 /// Verifies a passcode, or sends a push notification and waits for the user. The caller limits the time.
-pub(super) async fn verify(connector: &dyn Connector, account: &OktaAccount, challenge: &Challenge<'_>) -> Result<Verdict, ExternalError> {
+pub(super) async fn verify(account: &OktaAccount, challenge: &Challenge<'_>) -> Result<Verdict, ExternalError> {
     let api_token = std::str::from_utf8(account.api_token.expose()).map_err(|_| ExternalError::new("api_token is not text"))?;
-    let client = OktaClient { connector, org_name: &account.org_name, base_url: &account.base_url, api_token };
+    let client = OktaClient { connector: challenge.connector, org_name: &account.org_name, base_url: &account.base_url, api_token };
     // The name is quoted as in JSON, so that it cannot extend the filter.
     let filter = format!("profile.{} eq {}", if account.primary_email { "email" } else { "login" }, json!(challenge.username));
     let users = client.get(&format!("users?filter={}", encoded(&filter))).await?.body;

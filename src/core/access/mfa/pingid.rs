@@ -79,7 +79,7 @@ pub(super) async fn verify(ctx: &NodeContext, account: &PingIdAccount, challenge
         patience: 2 * APPROVAL_MAX,
         ..ExternalRequest::default()
     };
-    let response = call(ctx.connector.as_ref(), request, &TlsTrust::default()).await?;
+    let response = call(challenge.connector, request, &TlsTrust::default()).await?;
     let unsigned =
         || ExternalError(format!("PingID returned status {} without a valid signature: check the settings file", response.status));
     let body = &verified(&account.key, &response.body).ok_or_else(unsigned)?["responseBody"];

@@ -14,10 +14,12 @@ use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 
 use super::rows::{MfaMethod, Provider, ProviderMethod};
-use super::{Mfa, MfaLogin, duo, okta, passcode, pingid};
+use super::{Mfa, MfaLogin, VisibleMethod, duo, okta, passcode, pingid};
 use coffer_barrier::Txn;
 use coffer_sdk::entity::render_template;
+use coffer_sdk::external::Connector;
 use coffer_sdk::{EngineError, Entity, Request};
+use coffer_types::Namespace;
 
 /// Maximum time for all verdicts of a request. Clients time out after a minute.
 pub(super) const APPROVAL_MAX: Duration = Duration::from_secs(if cfg!(test) { 15 } else { 50 });
@@ -61,6 +63,8 @@ impl Verdicts {
 
 /// Question to a provider.
 pub(super) struct Challenge<'a> {
+    /// Connector of the method's namespace.
+    pub(super) connector: &'a dyn Connector,
     /// Name of the user at the provider.
     pub(super) username: &'a str,
     /// `None` for a push notification.
@@ -122,21 +126,22 @@ impl Mfa {
         let mut alternatives = Vec::new();
         for rule in &login.rules {
             let methods = self.methods_of(txn, login.namespace, rule)?.into_iter();
-            alternatives.push(methods.filter_map(|visible| Some((login.codes_for(&visible)?, visible.method))).collect::<Vec<_>>());
+            alternatives.push(methods.filter_map(|visible| Some((login.codes_for(&visible)?, visible))).collect::<Vec<_>>());
         }
         let (mut verdicts, deadline) = (Verdicts::default(), Instant::now() + APPROVAL_MAX);
         if alternatives.iter().any(Vec::is_empty) {
             return Ok(verdicts);
         }
         for any in &alternatives {
-            for (codes, method) in any {
-                let is_settled = any.iter().any(|(_, other)| matches!(other, MfaMethod::Totp(_)) || verdicts.check(other.id()).is_ok());
+            for (codes, VisibleMethod { owner, method }) in any {
+                let is_settled =
+                    any.iter().any(|(_, other)| matches!(other.method, MfaMethod::Totp(_)) || verdicts.check(other.method.id()).is_ok());
                 let (MfaMethod::Provider(method), false) = (method, is_settled) else { break };
                 let key = (request.id.as_str().to_owned(), (login.entity.id.clone(), method.id.clone()));
                 let verdict = match self.providers.verdicts.get(&key) {
                     Some(verdict) => verdict,
                     None => {
-                        let verdict = timeout_at(deadline, self.query(method, login.entity, passcode(codes)?, request)).await;
+                        let verdict = timeout_at(deadline, self.query(owner, method, login.entity, passcode(codes)?, request)).await;
                         verdict.unwrap_or_else(|_| Ok(Verdict::refused("push verification timed out")))?
                     }
                 };
@@ -149,6 +154,7 @@ impl Mfa {
 
     async fn query(
         &self,
+        owner: &Namespace,
         method: &ProviderMethod,
         entity: &Entity,
         passcode: Option<&str>,
@@ -166,10 +172,16 @@ impl Mfa {
         let Some(_running) = CallGuard::new(&self.providers, &user) else {
             return Ok(Verdict::refused("another login of this user waits for its approval"));
         };
-        let challenge = Challenge { username: &username, passcode, address: request.connection.remote.map(|remote| remote.ip()) };
+        let connector = self.ctx.connector_for(owner);
+        let challenge = Challenge {
+            connector: connector.as_ref(),
+            username: &username,
+            passcode,
+            address: request.connection.remote.map(|remote| remote.ip()),
+        };
         Ok(match &method.provider {
             Provider::Duo(account) => duo::verify(&self.ctx, account, &challenge).await?,
-            Provider::Okta(account) => okta::verify(self.ctx.connector.as_ref(), account, &challenge).await?,
+            Provider::Okta(account) => okta::verify(account, &challenge).await?,
             Provider::PingId(account) => pingid::verify(&self.ctx, account, &challenge).await?,
         })
     }

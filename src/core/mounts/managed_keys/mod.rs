@@ -82,12 +82,9 @@ impl KeyRegistry {
 
     /// Validates an entry.
     pub(crate) fn open(&self, namespace: &Namespace, entry: &KeyEntry) -> Result<KeyClient, String> {
-        let NodeContext { connector, clock, host_access, .. } = &*self.context;
+        let (connector, NodeContext { clock, host_access, .. }) = (self.context.connector_for(namespace), &*self.context);
         let (identity, libraries) = (host_access.identity_for(namespace), host_access.libraries_for(namespace));
-        KeyClient::new(
-            entry.clone(),
-            &DeviceContext { connector: connector.clone(), clock: clock.clone(), identity, libraries, is_root: namespace.is_root() },
-        )
+        KeyClient::new(entry.clone(), &DeviceContext { connector, clock: clock.clone(), identity, libraries, is_root: namespace.is_root() })
     }
 
     fn client(&self, namespace: &Namespace, entry: &KeyEntry) -> Result<Arc<KeyClient>, EngineError> {

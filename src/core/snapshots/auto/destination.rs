@@ -3,7 +3,7 @@
 //! File names are `<file_prefix>-<nanoseconds since 1970>-<mark>.snap`. The mark identifies the cluster and the configuration, so that
 //! several can share a destination without removing each other's files. All functions block.
 
-use std::io::Read;
+use std::io::{self, Read};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -25,8 +25,8 @@ pub trait ObjectStorage: Send + Sync + 'static {
     /// Returns the contents of the object `key`.
     ///
     /// # Errors
-    /// With a text for the operator.
-    fn get(&self, bucket: &Bucket, key: &str) -> Result<Box<dyn Read>, String>;
+    /// With a text for the operator, and the kind [`io::ErrorKind::PermissionDenied`] if the bucket forbids the read.
+    fn get(&self, bucket: &Bucket, key: &str) -> io::Result<Box<dyn Read>>;
 
     /// The objects with this key prefix, sorted; `name` is the complete key.
     ///
@@ -103,12 +103,12 @@ impl SnapshotDestination {
     ///
     /// # Errors
     /// With a text for the operator.
-    pub fn open(&self, at: Timestamp) -> Result<Box<dyn Read>, String> {
+    pub fn open(&self, at: Timestamp) -> io::Result<Box<dyn Read>> {
         let name = self.file_name(at);
         match &self.config.storage {
             StorageTarget::Local { .. } => match std::fs::File::open(Path::new(&self.config.path_prefix).join(&name)) {
                 Ok(file) => Ok(Box::new(file)),
-                Err(error) => Err(format!("{name}: {error}")),
+                Err(error) => Err(io::Error::new(error.kind(), format!("{name}: {error}"))),
             },
             StorageTarget::S3(bucket) => self.objects.get(bucket, &format!("{}{name}", folder_of_keys(&self.config))),
         }
@@ -182,8 +182,8 @@ mod tests {
             self.0.lock().push(SnapshotFile { name: key.to_owned(), bytes });
             Ok(bytes)
         }
-        fn get(&self, _: &Bucket, _: &str) -> Result<Box<dyn Read>, String> {
-            Err("contents are not stored".to_owned())
+        fn get(&self, _: &Bucket, _: &str) -> io::Result<Box<dyn Read>> {
+            Err(io::Error::other("contents are not stored"))
         }
         fn list(&self, _: &Bucket, prefix: &str) -> Result<Vec<SnapshotFile>, String> {
             Ok(self.0.lock().iter().filter(|found| found.name.starts_with(prefix)).cloned().collect())

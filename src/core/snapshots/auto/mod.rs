@@ -25,13 +25,12 @@ pub use destination::ObjectStorage;
 pub use coffer_snapshot::SnapshotFile;
 
 use super::Snapshots;
-use super::verify::{VerifyError, verify};
+use super::verify::verify;
 use crate::base::cluster_identity::ClusterIdentity;
 use crate::base::{ActiveNodeService, NodeContext, StartError, UnsealedKeys};
 use coffer_pool::run_blocking;
 use coffer_sdk::EngineError;
 use coffer_sdk::external::credentials::fetch_from;
-use coffer_snapshot::SnapshotError;
 use coffer_types::Timestamp;
 use coffer_types::to_f64;
 use destination::SnapshotDestination;
@@ -240,18 +239,23 @@ struct Attempt {
 }
 
 impl Attempt {
-    /// Verifies `saved`, and removes older snapshots unless it is damaged. A bucket may permit writes only, so a failed read removes them too.
+    /// Verifies `saved`, and then removes older snapshots. A bucket may permit writes only, so a denied read removes them too.
     fn finish(saved: SavedSnapshot, destination: &SnapshotDestination, keys: &UnsealedKeys, name: String) -> Self {
         let source = destination.open(Timestamp(saved.start_ms));
+        let unread = |error| format!("the snapshot was saved, but can't be read back: {error}");
         let verify_error = match source.map(|source| verify(source, &keys.root, &keys.keyring)) {
             Ok(Ok(_)) => None,
-            Err(error) => Some(format!("the snapshot was saved, but can't be read back: {error}")),
-            Ok(Err(error @ VerifyError::File(SnapshotError::Unreadable(_)))) => Some(error.to_string()),
-            Ok(Err(error)) => return Self { saved, verify_error: Some(format!("{error}. Older snapshots were kept")), rotate_error: None },
+            Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => Some(unread(error)),
+            Err(error) => return Self::unverified(saved, &unread(error)),
+            Ok(Err(error)) => return Self::unverified(saved, &error.to_string()),
         };
         let rotated = destination.rotate().map(|total| metrics::gauge!(TOTAL_SIZE, NAME => name).set(to_f64(total)));
         let rotate_error = rotated.err().map(|error| format!("the snapshot was saved, but older ones could not be removed: {error}"));
         Self { saved, verify_error, rotate_error }
+    }
+
+    fn unverified(saved: SavedSnapshot, reason: &str) -> Self {
+        Self { saved, verify_error: Some(format!("{reason}. Older snapshots were kept")), rotate_error: None }
     }
 }
 

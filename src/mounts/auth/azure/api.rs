@@ -82,18 +82,18 @@ struct Kind {
 }
 
 impl Api<'_> {
-    async fn get(&self, path: &str, version: &str) -> Result<(String, ExternalResponse), ExternalError> {
+    async fn get(&self, path: &str, version: &str) -> Result<ExternalResponse, ExternalError> {
         let config = &self.opened.config;
         let fetch = self.login.azure(&config.federation, config.login(), config.management_resource(), self.now);
         let authorization = self.opened.token.authorization(&[], self.now, Box::pin(fetch)).await?;
         let url = format!("{}{path}?api-version={version}", self.opened.config.management_url());
-        let call = ExternalRequest { url: url.clone(), headers: vec![authorization], ..ExternalRequest::default() };
+        let call = ExternalRequest { url, headers: vec![authorization], ..ExternalRequest::default() };
         let attempt = || async {
             let response = external::call_once(self.connector, call.clone(), &TlsTrust::default()).await?;
-            if response.status == 429 || response.status >= 500 { Err(RestError::of(&url, &response)) } else { Ok(response) }
+            if response.status == 429 || response.status >= 500 { Err(RestError::of(&response.url, &response)) } else { Ok(response) }
         };
         let response = self.opened.config.retry_policy().retry(RestError::is_busy, attempt).await;
-        Ok((url, response.map_err(|error| ExternalError(error.text))?))
+        response.map_err(|error| ExternalError(error.text))
     }
 
     /// Returns an API version that supports the resource's type.
@@ -102,8 +102,8 @@ impl Api<'_> {
         if let Some((_, _, version)) = KNOWN.iter().find(|(of, known, _)| *of == namespace && *known == kind) {
             return Ok((*version).to_owned());
         }
-        let (url, response) = self.get(&format!("/subscriptions/{}/providers/{namespace}", resource.subscription), PROVIDERS).await?;
-        let provider: Provider = discovery::json(response, &url)?;
+        let response = self.get(&format!("/subscriptions/{}/providers/{namespace}", resource.subscription), PROVIDERS).await?;
+        let provider: Provider = discovery::json(response)?;
         let mut versions = provider.resource_types.into_iter().filter(|one| one.resource_type.eq_ignore_ascii_case(&kind));
         let is_word = |version: &String| version.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
         // Versions are sorted, newest first.
@@ -117,10 +117,10 @@ impl Api<'_> {
     /// # Errors
     /// If the resource does not exist, or Azure cannot be reached.
     pub(super) async fn find(&self, resource: &Resource) -> Result<ResourceInfo, VerificationError> {
-        let (url, response) = self.get(&resource.url_path(), &self.version(resource).await?).await?;
+        let response = self.get(&resource.url_path(), &self.version(resource).await?).await?;
         match response.status {
-            404 => Err(JwtError(format!("{url} does not exist")).into()),
-            _ => Ok(discovery::json(response, &url)?),
+            404 => Err(JwtError(format!("{} does not exist", response.url)).into()),
+            _ => Ok(discovery::json(response)?),
         }
     }
 }

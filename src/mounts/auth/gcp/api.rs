@@ -49,7 +49,7 @@ impl Api<'_> {
         let headers = vec![authorization, (header::CONTENT_TYPE, json)];
         let call = ExternalRequest { method, url: url.clone(), headers, body, ..ExternalRequest::default() };
         let response = external::call(self.connector, call, &TlsTrust::default()).await?;
-        if response.status == 404 { Ok(None) } else { discovery::json(response, &url).map(Some) }
+        if response.status == 404 { Ok(None) } else { discovery::json(response).map(Some) }
     }
 
     /// Reads a service account by email address or unique id.

@@ -33,6 +33,8 @@ impl Api<'_> {
             url: self.config.url(path),
             headers: vec![(header::AUTHORIZATION, authorization), (header::CONTENT_TYPE, json.clone()), (header::ACCEPT, json)],
             body: if body.is_null() { Bytes::new() } else { body.to_string().into() },
+            // A review of a token stores nothing.
+            is_idempotent: true,
             ..ExternalRequest::default()
         };
         let response = external::call(self.mount.connector.as_ref(), call, &self.config.trust()?).await?;

@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use coffer_crypto::jws::VerificationKey;
 use coffer_sdk::external::{self, Connector, ExternalError, ExternalRequest, ExternalResponse, TlsTrust};
+use coffer_types::split_credentials;
 
 /// Timeout of a request for metadata or keys.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -43,7 +44,8 @@ impl Document {
     /// # Errors
     /// If the issuer has another name.
     pub(crate) fn check_name(&self, name: &str) -> Result<(), ExternalError> {
-        match self.issuer == name {
+        let (name, _) = split_credentials(name);
+        match split_credentials(&self.issuer).0 == name {
             true => Ok(()),
             false => Err(ExternalError(format!("the provider's issuer is {:?}, not {name:?}: configure the issuer", self.issuer))),
         }
@@ -62,7 +64,8 @@ struct KeySet {
 pub(crate) async fn document(connector: &dyn Connector, url: &str, trust: &TlsTrust) -> Result<Document, ExternalError> {
     let call =
         ExternalRequest { url: format!("{}/{WELL_KNOWN}", url.trim_end_matches('/')), patience: PATIENCE, ..ExternalRequest::default() };
-    let document: Document = json(external::call(connector, call, trust).await?, url)?;
+    let document: Document = json(external::call(connector, call, trust).await?)?;
+    let (url, _) = split_credentials(url);
     let is_secret = url.starts_with("https://");
     let named = [&document.jwks_uri, &document.authorization_endpoint, &document.token_endpoint];
     let mut named = named
@@ -83,18 +86,20 @@ pub(crate) async fn document(connector: &dyn Connector, url: &str, trust: &TlsTr
 /// If the request fails, or there are too many keys.
 pub(crate) async fn keys(connector: &dyn Connector, url: &str, trust: &TlsTrust) -> Result<Vec<VerificationKey>, ExternalError> {
     let call = ExternalRequest { url: url.to_owned(), patience: PATIENCE, ..ExternalRequest::default() };
-    let set: KeySet = json(external::call(connector, call, trust).await?, url)?;
+    let set: KeySet = json(external::call(connector, call, trust).await?)?;
+    let (url, _) = split_credentials(url);
     match set.keys.len() {
         0..=KEYS_MAX => Ok(set.keys.iter().filter_map(VerificationKey::from_jwk).collect()),
         more => Err(ExternalError(format!("{url} has {more} keys, the limit is {KEYS_MAX}"))),
     }
 }
 
-/// Parses the JSON body of a response from `url`.
+/// Parses the JSON body of a response.
 ///
 /// # Errors
 /// If the status is not 200, or the body has another format.
-pub(crate) fn json<T: DeserializeOwned>(response: ExternalResponse, url: &str) -> Result<T, ExternalError> {
+pub(crate) fn json<T: DeserializeOwned>(response: ExternalResponse) -> Result<T, ExternalError> {
+    let url = &response.url;
     if response.status != 200 {
         return Err(ExternalError(format!("{url} returned status {}", response.status)));
     }

@@ -59,8 +59,7 @@ impl Api<'_> {
         login.set_sensitive(true);
         let headers = vec![(header::AUTHORIZATION, login), (header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
         let body = if sent.is_null() { String::new() } else { sent.to_string() };
-        let requested =
-            ExternalRequest { method: method.clone(), url: url.clone(), headers, body: body.into(), ..ExternalRequest::default() };
+        let requested = ExternalRequest { method: method.clone(), url, headers, body: body.into(), ..ExternalRequest::default() };
         let response = call(self.connector, requested, &TlsTrust::default()).await.map_err(|error| {
             EngineError::Unavailable(format!("RabbitMQ cannot be reached: {error}; connection_uri must be the URL of its management API"))
         })?;
@@ -77,6 +76,6 @@ impl Api<'_> {
             |reason: &String| response.status < 500 && sent["password"].as_str().is_none_or(|secret| !reason.contains(secret));
         let reason = message.get("reason").map(Value::to_string).filter(is_harmless);
         let reason = reason.as_deref().map_or("no reason given", |reason| reason.trim_matches('"'));
-        Err(EngineError::AsFailure(format!("RabbitMQ refused {method} {url}: {} {reason}", response.status)))
+        Err(EngineError::AsFailure(format!("RabbitMQ refused {method} {}: {} {reason}", response.url, response.status)))
     }
 }

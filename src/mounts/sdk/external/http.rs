@@ -1,4 +1,4 @@
-//! HTTP requests to external servers, with a time limit, a size limit and retries. Redirects are not followed.
+//! HTTP requests to external servers, with a time limit, a size limit, retries and redirects.
 //!
 //! Not here: the pool of connections (`server::http_client`).
 
@@ -8,18 +8,23 @@ use std::time::Duration;
 
 use ::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Uri, header};
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use tokio::time::{Instant, sleep, timeout};
+use url::Url;
 
-use super::{Connector, ExternalError, RetryAfter, RetryPolicy, TlsTrust, host_and_port};
+use super::json_api::secret_header;
+use super::{Connector, ExternalError, RetryAfter, RetryPolicy, TlsTrust};
+use coffer_outbound::{HEADERS_MAX, USER_AGENT, host_and_port, is_https, read_body};
+use coffer_types::{split_credentials, without_credentials};
 
 /// Default timeout of a request.
 const CALL_MAX: Duration = Duration::from_secs(10);
 const RETRIES: u32 = 2;
-const USER_AGENT: &str = concat!("coffer/", env!("CARGO_PKG_VERSION"));
+/// The limit of Go's client.
+const REDIRECTS_MAX: usize = 10;
 /// Default maximum size of a response, in bytes.
 const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
 
@@ -28,7 +33,7 @@ const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
 pub struct ExternalRequest {
     /// HTTP method.
     pub method: Method,
-    /// Complete URL, as configured. Secrets belong in a header or the body.
+    /// Complete URL, as configured. Its user and password are sent with basic authentication.
     pub url: String,
     /// Names and values. `Host` defaults to the URL's host.
     pub headers: Vec<(HeaderName, HeaderValue)>,
@@ -40,12 +45,42 @@ pub struct ExternalRequest {
     pub longest: usize,
     /// The address to connect to, if the caller has resolved the host. No proxy is used then.
     pub at: Option<IpAddr>,
+    /// Whether the request must not pass a proxy.
+    pub is_direct: bool,
+    /// Whether the request may run twice, although its method doesn't imply that.
+    pub is_idempotent: bool,
 }
+
+impl ExternalRequest {
+    /// `PUT` doesn't count: Consul creates a token with each.
+    fn may_repeat(&self) -> bool {
+        self.is_idempotent || self.method.is_safe() || self.method == Method::DELETE
+    }
+
+    /// Returns the URL to which `response` redirects this request, if that is safe to follow: no credential reaches another server, and TLS
+    /// stays on.
+    fn redirect(&self, response: &ExternalResponse, trust: &TlsTrust) -> Option<String> {
+        let is_plain = self.method == Method::GET && self.at.is_none() && self.headers.iter().all(|(name, _)| name == header::ACCEPT);
+        if !is_plain || !matches!(response.status, 301..=303 | 307 | 308) {
+            return None;
+        }
+        let from = Url::parse(&self.url).ok()?;
+        // Only a relative location inherits the credentials in the URL.
+        let mut to = from.join(response.headers.get(header::LOCATION)?.to_str().ok()?).ok()?;
+        to.set_fragment(None);
+        let keeps_tls = to.scheme() == "https" || to.scheme() == from.scheme();
+        (keeps_tls && (trust.client_certificate.is_none() || to.origin() == from.origin())).then(|| to.into())
+    }
+}
+
+/// Extension of an [`HttpRequest`] that may run twice.
+#[derive(Clone, Copy, Debug)]
+pub struct Idempotent;
 
 impl Default for ExternalRequest {
     fn default() -> Self {
         let (method, url, headers, body) = Default::default();
-        Self { method, url, headers, body, patience: CALL_MAX, longest: ANSWER_BYTES_MAX, at: None }
+        Self { method, url, headers, body, patience: CALL_MAX, longest: ANSWER_BYTES_MAX, at: None, is_direct: false, is_idempotent: false }
     }
 }
 
@@ -57,6 +92,8 @@ pub type HttpResponse = Response<Incoming>;
 /// HTTP response of an external server.
 #[derive(Clone, Debug)]
 pub struct ExternalResponse {
+    /// URL of the request without its credentials, for error texts.
+    pub url: String,
     /// HTTP status, which may be a redirect.
     pub status: u16,
     /// Headers of the response.
@@ -65,18 +102,24 @@ pub struct ExternalResponse {
     pub body: Bytes,
 }
 
-/// Sends a request, and repeats it within its timeout while the service is overloaded. Returns the last response.
+/// Sends a request, follows safe redirects, and repeats it while the service is overloaded, all within its timeout. Returns the last
+/// response.
 ///
 /// # Errors
 /// As [`call_once`].
-pub async fn call(connector: &dyn Connector, request: ExternalRequest, trust: &TlsTrust) -> Result<ExternalResponse, ExternalError> {
+pub async fn call(connector: &dyn Connector, mut request: ExternalRequest, trust: &TlsTrust) -> Result<ExternalResponse, ExternalError> {
     let (began, mut next_delay) = (Instant::now(), RetryPolicy::new(RETRIES).delays(request.patience));
+    let mut redirects = 0..REDIRECTS_MAX;
     loop {
         let patience = request.patience.saturating_sub(began.elapsed());
         let response = call_once(connector, ExternalRequest { patience, ..request.clone() }, trust).await?;
-        // Only 429 proves that the request has not run. Consul creates a token with each `PUT`.
-        let is_idempotent = request.method.is_safe() || request.method == Method::DELETE;
-        let is_transient = response.status == 429 || is_idempotent && matches!(response.status, 500 | 502..=504);
+        if let Some(url) = request.redirect(&response, trust) {
+            redirects.next().ok_or_else(|| ExternalError(format!("{} redirects more than {REDIRECTS_MAX} times", response.url)))?;
+            request.url = url;
+            continue;
+        }
+        // Only 429 proves that the request has not run.
+        let is_transient = response.status == 429 || request.may_repeat() && matches!(response.status, 500 | 502..=504);
         match is_transient.then(|| next_delay(response.headers.retry_after())).flatten() {
             Some(delay) => sleep(delay).await,
             None => return Ok(response),
@@ -84,36 +127,44 @@ pub async fn call(connector: &dyn Connector, request: ExternalRequest, trust: &T
     }
 }
 
-/// Sends one request, for callers that classify the errors for [`RetryPolicy`] themselves.
+/// Sends a request, and returns its response with any status. For callers that follow no redirects, and classify the errors for
+/// [`RetryPolicy`] themselves.
 ///
 /// # Errors
 /// If the URL is invalid, or no complete response arrives in time.
 pub async fn call_once(connector: &dyn Connector, call: ExternalRequest, trust: &TlsTrust) -> Result<ExternalResponse, ExternalError> {
-    let uri: Uri = call.url.parse().map_err(|_| ExternalError::new(format!("{:?} is no URL", call.url)))?;
-    let authority = uri.authority().ok_or_else(|| ExternalError::new(format!("{:?} names no host", call.url)))?;
+    let invalid = |reason: &str| ExternalError(format!("{:?} {reason}", without_credentials(&call.url)));
+    let (url, credentials) = split_credentials(&call.url);
+    let uri: Uri = url.parse().map_err(|_| invalid("is no URL"))?;
+    let authority = uri.authority().ok_or_else(|| invalid("names no host"))?;
     if !matches!(uri.scheme_str(), Some("http" | "https")) {
-        return Err(ExternalError::new(format!("{:?} must begin with http:// or https://", call.url)));
+        return Err(invalid("must begin with http:// or https://"));
+    }
+    // A slash in an unescaped password ends the authority early, and makes a part of the password the port.
+    if authority.port().is_none() && authority.as_str().trim_end_matches(':') != authority.host() {
+        return Err(invalid("has an invalid port"));
     }
     let failed = |error: &dyn Display| request_error(&uri, error);
-    let mut request = Request::builder().method(call.method).uri(&uri);
+    let mut defaults = vec![
+        (header::HOST, HeaderValue::from_str(authority.as_str()).map_err(|error| failed(&error))?),
+        (header::USER_AGENT, HeaderValue::from_static(USER_AGENT)),
+    ];
+    defaults.extend(credentials.map(|value| secret_header(header::AUTHORIZATION, "the URL", value.expose())).transpose()?);
     // The caller's values prevail, because a signature may cover them.
-    for (name, default) in [(header::HOST, authority.as_str()), (header::USER_AGENT, USER_AGENT)] {
-        if !call.headers.iter().any(|(present, _)| *present == name) {
-            request = request.header(name, default);
-        }
+    defaults.retain(|(name, _)| call.headers.iter().all(|(present, _)| present != name));
+    let mut request = Request::builder().method(&call.method).uri(&uri);
+    if call.may_repeat() {
+        request = request.extension(Idempotent);
     }
-    for (name, value) in call.headers {
-        request = request.header(name, value);
-    }
+    let request = defaults.into_iter().chain(call.headers).fold(request, |request, (name, value)| request.header(name, value));
     let request = request.body(Full::new(call.body)).map_err(|error| failed(&error))?;
     let exchange = async {
         let response = match call.at {
-            Some(address) => send_directly(connector, &address.to_string(), request, trust).await?,
-            None => connector.send_http(request, trust).await?,
+            None if !call.is_direct => connector.send_http(request, trust).await?,
+            address => send_directly(connector, address, request, trust).await?,
         };
-        let (head, body) = response.into_parts();
-        let body = Limited::new(body, call.longest).collect().await.map_err(|error| failed(&error))?.to_bytes();
-        Ok(ExternalResponse { status: head.status.as_u16(), headers: head.headers, body })
+        let (head, body) = read_body(response, call.longest).await.map_err(|error| failed(&error))?.into_parts();
+        Ok(ExternalResponse { url, status: head.status.as_u16(), headers: head.headers, body })
     };
     timeout(call.patience, exchange).await.unwrap_or_else(|_| Err(failed(&"no whole answer in time")))
 }
@@ -124,20 +175,22 @@ pub fn request_error(url: &Uri, error: &dyn Display) -> ExternalError {
     ExternalError::new(format!("{host}:{port}: {error}"))
 }
 
-/// Sends `request` on a connection of its own to `address`. A pool or a proxy could lead to an address that the caller has not checked.
+/// Sends `request` on a connection of its own, to `address` or to its host. A pool or a proxy could lead to an address that the caller has
+/// not checked.
 pub(super) async fn send_directly<C: Connector + ?Sized>(
     connector: &C,
-    address: &str,
+    address: Option<IpAddr>,
     mut request: HttpRequest,
     trust: &TlsTrust,
 ) -> Result<HttpResponse, ExternalError> {
     let url = request.uri().clone();
     let (host, port) = host_and_port(&url);
-    let mut stream = connector.connect(address, port).await?;
-    if url.scheme_str() == Some("https") {
-        stream = connector.secure(stream, &host, trust).await?;
+    let mut stream = connector.connect(&address.map_or_else(|| host.to_owned(), |address| address.to_string()), port).await?;
+    if is_https(&url) {
+        stream = connector.secure(stream, host, trust).await?;
     }
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|error| request_error(&url, &error))?;
+    let handshake = http1::Builder::new().max_headers(HEADERS_MAX).handshake(TokioIo::new(stream)).await;
+    let (mut sender, connection) = handshake.map_err(|error| request_error(&url, &error))?;
     // The task ends when the response has been read or dropped.
     tokio::spawn(connection);
     *request.uri_mut() = url.path_and_query().cloned().map_or_else(Uri::default, Uri::from);
@@ -176,18 +229,67 @@ mod tests {
         }
     }
 
+    #[test]
+    fn only_a_get_without_secret_headers_is_redirected_and_never_from_tls() {
+        let redirect = |request: &ExternalRequest, trust: &TlsTrust, location: &str| {
+            let headers = HeaderMap::from_iter([(header::LOCATION, location.parse().unwrap())]);
+            request.redirect(&ExternalResponse { url: String::new(), status: 307, headers, body: Bytes::new() }, trust)
+        };
+        let get = ExternalRequest { url: "https://ann:secret@a.example/x".to_owned(), ..ExternalRequest::default() };
+        for (location, expected) in [
+            ("/y#z", Some("https://ann:secret@a.example/y")),
+            ("https://b.example/y", Some("https://b.example/y")),
+            ("//b.example/y", Some("https://b.example/y")),
+            ("http://a.example/y", None),
+            ("file:///y", None),
+        ] {
+            assert_eq!(redirect(&get, &TlsTrust::default(), location).as_deref(), expected, "{location}");
+        }
+        for request in [
+            ExternalRequest { method: Method::POST, ..get.clone() },
+            ExternalRequest { headers: vec![(header::AUTHORIZATION, HeaderValue::from_static("Bearer t"))], ..get.clone() },
+            ExternalRequest { at: Some([192, 0, 2, 1].into()), ..get.clone() },
+        ] {
+            assert_eq!(redirect(&request, &TlsTrust::default(), "/y"), None);
+        }
+        let mutual =
+            TlsTrust { client_certificate: Some((String::new(), coffer_types::Secret::new(String::new()))), ..TlsTrust::default() };
+        assert!(redirect(&get, &mutual, "/y").is_some() && redirect(&get, &mutual, "https://b.example/").is_none());
+    }
+
     #[tokio::test]
-    async fn redirects_are_returned_and_not_followed() {
+    async fn a_loop_of_redirects_ends_and_a_single_call_follows_none() {
+        let connector = TestConnector::default();
+        connector.listen("idp.example", 80, |mut stream| async move {
+            said(&mut stream).await;
+            stream.write_all(b"HTTP/1.1 302 Found\r\nlocation: /keys\r\ncontent-length: 0\r\n\r\n").await.unwrap();
+        });
+        let request = ExternalRequest { url: "http://ann:secret@idp.example/keys".to_owned(), ..ExternalRequest::default() };
+        assert_eq!(call_once(&connector, request.clone(), &TlsTrust::default()).await.unwrap().status, 302);
+        let error = call(&connector, request, &TlsTrust::default()).await.unwrap_err();
+        assert_eq!((error.0.as_str(), connector.called().len()), ("http://idp.example/keys redirects more than 10 times", 12));
+    }
+
+    #[tokio::test]
+    async fn the_credentials_of_a_url_are_only_in_their_header() {
         let connector = TestConnector::default();
         connector.listen("idp.example", 80, |mut stream| async move {
             let request = said(&mut stream).await;
-            assert!(request.starts_with("GET /keys?a=1 HTTP/1.1\r\nhost: idp.example\r\n"), "{request}");
-            stream.write_all(b"HTTP/1.1 302 Found\r\nlocation: http://10.0.0.1/\r\ncontent-length: 2\r\n\r\nno").await.unwrap();
+            assert!(
+                request.contains("host: idp.example\r\n") && request.contains("authorization: Basic YW5uOnNlY3JldA==\r\n"),
+                "{request}"
+            );
+            stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await.unwrap();
         });
-        let asked = |url: &str| ExternalRequest { url: url.to_owned(), ..ExternalRequest::default() };
-        let answer = call(&connector, asked("http://idp.example/keys?a=1"), &TlsTrust::default()).await.unwrap();
-        assert_eq!((answer.status, answer.body.as_ref()), (302, b"no".as_slice()));
-        assert_eq!(connector.called(), [("idp.example".to_owned(), 80)]);
+        let get = async |url: &str| {
+            call(&connector, ExternalRequest { url: url.to_owned(), ..ExternalRequest::default() }, &TlsTrust::default()).await
+        };
+        assert_eq!(get("http://ann:secret@idp.example/keys").await.unwrap().url, "http://idp.example/keys");
+        for url in ["ftp://ann:secret@a/", "http://ann:secret@a b/", "http://ann:secret@nobody/", "http://ann:secret/1@a/", "ann:secret@a"]
+        {
+            let error = get(url).await.unwrap_err().0;
+            assert!(!error.contains("secret") && !error.contains("ann"), "{url}: {error}");
+        }
     }
 
     #[tokio::test]
@@ -219,7 +321,7 @@ mod tests {
         let asked = |url: &str| ExternalRequest { url: url.to_owned(), patience: Duration::from_millis(500), ..ExternalRequest::default() };
         for (url, part) in [
             ("http://slow/", "slow:80: no whole answer in time"),
-            ("http://endless/", "endless:80: length limit exceeded"),
+            ("http://endless/", "endless:80: the response has more than 4194304 bytes"),
             ("http://nobody/", "nobody:80"),
             ("ftp://a/", "must begin with http:// or https://"),
             ("no url", "is no URL"),

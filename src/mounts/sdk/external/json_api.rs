@@ -57,8 +57,9 @@ pub async fn post(
     body: Bytes,
     trust: &TlsTrust,
 ) -> Result<Value, ExternalError> {
-    let request = ExternalRequest { method: Method::POST, url: url.clone(), headers, body, ..ExternalRequest::default() };
+    let request = ExternalRequest { method: Method::POST, url, headers, body, ..ExternalRequest::default() };
     let response = call(connector, request, trust).await?;
+    let url = &response.url;
     if (200..300).contains(&response.status) {
         return serde_json::from_slice(&response.body).map_err(|_| ExternalError(format!("the response of {url} is not JSON")));
     }
@@ -66,7 +67,7 @@ pub async fn post(
 }
 
 /// Returns code and message of an error response on one line. Each service has its own fields, and AWS returns XML for some errors.
-pub(super) fn error_text(body: &[u8]) -> String {
+pub fn error_text(body: &[u8]) -> String {
     let response: Value = serde_json::from_slice(body).unwrap_or_else(|_| {
         let xml = String::from_utf8_lossy(body);
         let texts = [xml::texts(&xml, "Code"), xml::texts(&xml, "Message")].concat();

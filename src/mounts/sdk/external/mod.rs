@@ -21,14 +21,14 @@ pub mod xml;
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
-use ::http::Uri;
 use async_trait::async_trait;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UdpSocket;
 
 pub use self::backoff::{RetryAfter, RetryPolicy};
-pub use self::http::{ExternalRequest, ExternalResponse, HttpRequest, HttpResponse, call, call_once, request_error};
+pub use self::http::{ExternalRequest, ExternalResponse, HttpRequest, HttpResponse, Idempotent, call, call_once, request_error};
+pub use coffer_outbound::{AllowedNetworks, Stream as ConnectionStream};
 pub use testing::TestConnector;
 pub use token_cache::TokenCache;
 
@@ -62,11 +62,6 @@ pub enum TlsVersions {
     Only13,
 }
 
-/// Byte stream to and from a server.
-pub trait ConnectionStream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> ConnectionStream for S {}
-
 /// Error of a connection to an external server. The text is for operators and contains no secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
@@ -83,12 +78,6 @@ impl From<ExternalError> for EngineError {
     fn from(error: ExternalError) -> Self {
         Self::Unavailable(error.0)
     }
-}
-
-/// Returns the host of a URL, without the brackets of an IPv6 address, and its port or that of its scheme.
-pub fn host_and_port(url: &Uri) -> (String, u16) {
-    let host = url.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-    (host, url.port_u16().unwrap_or(if url.scheme_str() == Some("https") { 443 } else { 80 }))
 }
 
 /// Reports whether a text can be a hostname, or a part of one.
@@ -116,8 +105,7 @@ pub trait Connector: Send + Sync + 'static {
     /// # Errors
     /// If the server or the proxy cannot be reached, or the connection breaks.
     async fn send_http(&self, request: HttpRequest, trust: &TlsTrust) -> Result<HttpResponse, ExternalError> {
-        let (host, _) = host_and_port(request.uri());
-        self::http::send_directly(self, &host, request, trust).await
+        self::http::send_directly(self, None, request, trust).await
     }
     /// Starts TLS on a connection: immediately, or when the protocol requires it.
     ///
@@ -144,6 +132,10 @@ pub trait Connector: Send + Sync + 'static {
     /// If there are no addresses.
     async fn resolve(&self, host: &str) -> Result<Vec<IpAddr>, ExternalError> {
         Err(ExternalError::new(format!("{host}: there are no names here")))
+    }
+    /// Returns a connector that reaches only `networks`; `None` if this one opens no sockets.
+    fn within(&self, _networks: AllowedNetworks) -> Option<Arc<dyn Connector>> {
+        None
     }
     /// Returns the operating system's DNS servers.
     fn name_servers(&self) -> Vec<SocketAddr> {

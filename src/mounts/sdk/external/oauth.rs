@@ -9,7 +9,7 @@ use url::form_urlencoded;
 use super::json_api::post;
 use super::{Connector, ExternalError, TlsTrust};
 use coffer_crypto::jws::{Algorithm, SigningKey};
-use coffer_types::{Secret, Timestamp, Ttl, object, pem};
+use coffer_types::{Secret, Timestamp, Ttl, object, pem, split_credentials};
 
 /// Lifetime of a signed assertion in seconds.
 const ASSERTION_TTL: u64 = 60 * 60;
@@ -31,7 +31,7 @@ pub(crate) async fn token(connector: &dyn Connector, url: &str, form: &[(&str, &
     let headers = vec![(header::CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"))];
     let response = post(connector, url.to_owned(), headers, body.into(), &TlsTrust::default()).await?;
     let token = response["access_token"].as_str().map(|token| Secret::new(token.to_owned()));
-    let token = token.ok_or_else(|| ExternalError(format!("the response of {url} has no access_token")))?;
+    let token = token.ok_or_else(|| ExternalError(format!("the response of {} has no access_token", split_credentials(url).0)))?;
     Ok(AccessToken { token, ttl: response["expires_in"].as_u64().and_then(Ttl::of).unwrap_or_default() })
 }
 

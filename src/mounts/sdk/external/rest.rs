@@ -101,6 +101,7 @@ pub async fn send(
     }
     let request = ExternalRequest { method: method.clone(), url: url.to_owned(), headers, body: body.into(), ..ExternalRequest::default() };
     let response = call_once(connector, request, trust).await?;
+    let url = &response.url;
     match response.status {
         200..300 if response.body.is_empty() => Ok(Value::Null),
         200..300 => serde_json::from_slice(&response.body).map_err(|_| ExternalError(format!("the response of {url} is not JSON")).into()),

@@ -67,6 +67,7 @@ pub(super) async fn send<S: CredentialSource>(
         &ExternalRequest { method, url: url.to_owned(), headers, body: body.unwrap_or_default().into(), ..ExternalRequest::default() };
     let attempt = || async move {
         let response = call_once(connector, request.clone(), &TlsTrust::default()).await?;
+        let url = &response.url;
         match response.status {
             200..300 if response.body.is_empty() => Ok(Value::Null),
             200..300 => {

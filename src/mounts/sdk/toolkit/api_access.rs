@@ -105,8 +105,7 @@ impl ApiAccess {
         let headers =
             vec![secret_header(name, "the token", &self.token)?, (header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
         let body = if body.is_null() { String::new() } else { body.to_string() };
-        let request =
-            ExternalRequest { method: method.clone(), url: url.clone(), headers, body: body.into(), ..ExternalRequest::default() };
+        let request = ExternalRequest { method: method.clone(), url, headers, body: body.into(), ..ExternalRequest::default() };
         let client = (!self.client_key.is_empty()).then(|| (self.client_cert.clone(), Secret::new(self.client_key.clone())));
         let trust = TlsTrust { authorities: self.ca_cert.clone(), client_certificate: client, ..TlsTrust::default() };
         let response = call(connector, request, &trust).await?;
@@ -114,6 +113,6 @@ impl ApiAccess {
             return Ok(serde_json::from_slice(&response.body).unwrap_or_default());
         }
         let text: String = String::from_utf8_lossy(&response.body).chars().filter(|c| !c.is_control()).take(TEXT_MAX).collect();
-        Err(EngineError::AsFailure(format!("{method} {url} returned {}: {text}", response.status)))
+        Err(EngineError::AsFailure(format!("{method} {} returned {}: {text}", response.url, response.status)))
     }
 }

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use zeroize::Zeroizing;
 
 use super::{ConfigError, Env, SealStanza};
-use coffer_sdk::external::host_and_port;
+use coffer_outbound::host_and_port;
 use coffer_types::{Secret, parse_lenient_bool, split_credentials, without_credentials};
 
 /// Address at which the agent of EKS Pod Identity listens on each node.
@@ -91,7 +91,7 @@ impl Settings<'_> {
     /// Checks the URL of a service that receives or issues credentials: without TLS, it must be on this machine or its link.
     pub(super) fn private_url(&self, name: &str, url: &str) -> Result<String, ConfigError> {
         let url = self.url(name, url)?;
-        let (host, _) = url.parse().map(|url| host_and_port(&url)).map_err(|_| self.wrong(format!("{name} is not a valid URL")))?;
+        let host = url.parse().map(|url| host_and_port(&url).0.to_owned()).map_err(|_| self.wrong(format!("{name} is not a valid URL")))?;
         let is_local = match host.parse() {
             Ok(IpAddr::V4(address)) => address.is_loopback() || address.is_link_local(),
             Ok(IpAddr::V6(address)) => address.is_loopback() || address == EKS_POD_IDENTITY,

@@ -6,6 +6,7 @@ use crate::support::advice::{advice, advice_within, commands, ends};
 use crate::support::jobs::Database;
 use crate::support::machines::{CREATE, NEW_SET};
 use crate::support::operator::Operator;
+use coffer_testkit::cluster::Node;
 
 /// Longer than six attempts to revoke a lease.
 const IRREVOCABLE_AFTER: Duration = Duration::from_secs(600);
@@ -15,8 +16,12 @@ fn the_advice_for_a_failing_database_works() {
     let (operator, database) = (Operator::new(1), Database::start());
     database.set_gate("open");
     database.0.sql("CREATE ROLE fixed").unwrap();
+    operator
+        .run(&format!("coffer {CREATE} {NEW_SET} -include=seal.hcl -key-shares=1 eu $m0; echo '{}' >>$d0/etc/coffer.hcl", Node::EGRESS));
+    operator.run("sh $MACHINES/unit $d0 restart");
+    operator.eventually("coffer token lookup", "policies");
     operator.run(&format!(
-        r#"coffer {CREATE} {NEW_SET} -key-shares=1 eu $m0; coffer namespace create team
+        r#"coffer namespace create team
         for VAULT_NAMESPACE in team ''; do
           export VAULT_NAMESPACE; coffer secrets enable database
           coffer write database/config/pg plugin_name=postgresql-database-plugin allowed_roles='*' \

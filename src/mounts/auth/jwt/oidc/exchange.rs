@@ -200,7 +200,7 @@ impl Exchange<'_> {
                 (401, None) => refusal.error = INVALID_CLIENT.to_owned(),
                 (400..=499, Some(error)) => refusal.error = error.chars().take(64).collect(),
                 _ => {
-                    let result = discovery::json(response, url)?;
+                    let result = discovery::json(response)?;
                     uses_post.store(authentication == ClientAuthentication::Post, Ordering::Relaxed);
                     return Ok(Ok(result));
                 }
@@ -227,7 +227,7 @@ impl Exchange<'_> {
         let headers = vec![(header::AUTHORIZATION, bearer(access_token)?), (header::ACCEPT, HeaderValue::from_static("application/json"))];
         let call = ExternalRequest { url: url.to_owned(), headers, ..ExternalRequest::default() };
         let provider = &self.opened.provider;
-        let userinfo: Claims = discovery::json(external::call(provider.connector.as_ref(), call, &provider.trust()).await?, url)?;
+        let userinfo: Claims = discovery::json(external::call(provider.connector.as_ref(), call, &provider.trust()).await?)?;
         match userinfo.get("sub").is_some_and(|subject| claims.get("sub") == Some(subject)) {
             true => Ok(userinfo),
             false => Err(ExternalError::new("userinfo belongs to another user")),

@@ -3,36 +3,16 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use http::{HeaderName, HeaderValue, Method};
 use serde_json::Value;
 use tokio::io::AsyncReadExt;
 
 use crate::external::json_api::{error_text, one_line};
-use crate::external::{ConnectionStream, Connector, ExternalError, ExternalRequest, TlsTrust, call};
+use crate::external::{Connector, ExternalError, ExternalRequest, TlsTrust, call};
 use coffer_types::{Secret, Timestamp, Ttl};
 
 /// Maximum size of a response or a token file. Tokens have a few kilobytes.
 const BYTES_MAX: u32 = 64 * 1024;
-
-/// Connector that uses no proxy. A proxy would see the credentials, or return those of its own machine.
-struct WithoutProxy(Arc<dyn Connector>);
-
-#[async_trait]
-impl Connector for WithoutProxy {
-    async fn connect(&self, host: &str, port: u16) -> Result<Box<dyn ConnectionStream>, ExternalError> {
-        self.0.connect(host, port).await
-    }
-
-    async fn secure(
-        &self,
-        stream: Box<dyn ConnectionStream>,
-        host: &str,
-        trust: &TlsTrust,
-    ) -> Result<Box<dyn ConnectionStream>, ExternalError> {
-        self.0.secure(stream, host, trust).await
-    }
-}
 
 pub(super) fn header(name: &'static str, value: &'static str) -> (HeaderName, HeaderValue) {
     (HeaderName::from_static(name), HeaderValue::from_static(value))
@@ -45,9 +25,10 @@ pub(super) async fn request(
     url: String,
     header: Option<(HeaderName, HeaderValue)>,
 ) -> Result<Secret<String>, ExternalError> {
-    let request =
-        ExternalRequest { method, url, headers: header.into_iter().collect(), longest: BYTES_MAX as usize, ..ExternalRequest::default() };
-    let response = call(&WithoutProxy(connector.clone()), request, &TlsTrust::default()).await?;
+    let (headers, longest) = (header.into_iter().collect(), BYTES_MAX as usize);
+    // A proxy would see the credentials, or return those of its own machine.
+    let request = ExternalRequest { method, url, headers, longest, is_direct: true, ..ExternalRequest::default() };
+    let response = call(connector.as_ref(), request, &TlsTrust::default()).await?;
     let body = Secret::new(String::from_utf8_lossy(&response.body).into_owned());
     if response.status == 200 {
         return Ok(body);

@@ -1,80 +1,77 @@
-//! S3-compatible storage for automated snapshots: `rusty-s3` signs requests, `ureq` sends them. Blocks.
+//! S3-compatible storage for automated snapshots: `rusty-s3` signs the requests. Blocks.
 //!
 //! A signature is part of the URL and valid for one request on one object, for some minutes. So errors and logs contain no URLs.
 
-use std::io::Read;
-use std::thread::sleep;
+mod download;
+mod transport;
+
+use std::io::{self, Read};
+use std::sync::Arc;
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD as STANDARD;
-use md5::{Digest, Md5};
+use bytes::Bytes;
+use http::Method;
 use rusty_s3::actions::{CreateMultipartUpload, ListObjectsV2, PutObject};
 use rusty_s3::signing::sign;
-use rusty_s3::{Bucket as Signer, Credentials, Method, S3Action, UrlStyle};
-use ureq::Agent;
-use ureq::http::Response;
-use ureq::unversioned::resolver::DefaultResolver;
+use rusty_s3::{Bucket as Signer, Credentials, S3Action, UrlStyle};
+use tokio::runtime::Handle;
 
-use super::join_client::trusted_by_system;
+use self::download::Download;
+use self::transport::Transport;
 use coffer_core::snapshots::auto::{Bucket, Encryption, ObjectStorage, SnapshotFile};
+use coffer_sdk::external::Connector;
 use coffer_sdk::external::aws::{USE_FIPS, default_endpoint};
-use coffer_sdk::external::{RetryAfter, RetryPolicy};
-use coffer_tls as tls;
 use coffer_types::{Clock, SystemClock, parse_lenient_bool};
 
 /// Size of a part of a large object, in bytes. A part is held in memory. With at most 10,000 parts, objects have up to 156 GiB.
 const PART_BYTES: u64 = 16 * 1024 * 1024;
-/// Timeout of one call, and lifetime of its signature.
-const CALL_MAX: Duration = Duration::from_secs(300);
-const DOWNLOAD_MAX: Duration = Duration::from_secs(3600);
-const CONNECT_MAX: Duration = Duration::from_secs(10);
-const SIGNATURE_LIFETIME: Duration = Duration::from_secs(600);
-const RETRIES: u32 = 4;
-/// Maximum size of a response, in bytes: a list of a thousand objects.
-const RESPONSE_BYTES_MAX: u64 = 8 * 1024 * 1024;
-/// Maximum length of an error text, in characters.
-const TEXT_MAX: usize = 300;
+/// Covers the retries of a call.
+const SIGNATURE_LIFETIME: Duration = Duration::from_secs(900);
 
-/// Creates clients for configured storages. Keeps no connections, because snapshots are rare.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct S3;
+/// Creates clients for configured storages.
+#[derive(Clone)]
+pub struct S3(Transport);
+
+impl S3 {
+    /// The calls run on the current runtime, and must come from its blocking threads.
+    pub fn new(connector: Arc<dyn Connector>) -> Self {
+        Self(Transport { connector, runtime: Handle::current() })
+    }
+}
 
 impl ObjectStorage for S3 {
     fn put(&self, bucket: &Bucket, key: &str, source: &mut dyn Read) -> Result<u64, String> {
-        Remote::of(bucket)?.put(key, source)
+        Remote::of(bucket, &self.0)?.put(key, source)
     }
-    fn get(&self, bucket: &Bucket, key: &str) -> Result<Box<dyn Read>, String> {
-        Remote::of(bucket)?.get(key)
+
+    fn get(&self, bucket: &Bucket, key: &str) -> io::Result<Box<dyn Read>> {
+        let (remote, key) = (Remote::of(bucket, &self.0).map_err(io::Error::other)?, key.to_owned());
+        let sign = move || remote.signer.get_object(Some(&remote.credentials), &key).sign(SIGNATURE_LIFETIME).into();
+        Ok(Box::new(Download::start(self.0.clone(), Box::new(sign))?))
     }
 
     fn list(&self, bucket: &Bucket, prefix: &str) -> Result<Vec<SnapshotFile>, String> {
-        Remote::of(bucket)?.list(prefix)
+        Remote::of(bucket, &self.0)?.list(prefix)
     }
+
     fn delete(&self, bucket: &Bucket, key: &str) -> Result<(), String> {
-        let remote = Remote::of(bucket)?;
+        let remote = Remote::of(bucket, &self.0)?;
         let url = remote.signer.delete_object(Some(&remote.credentials), key).sign(SIGNATURE_LIFETIME);
-        remote.call("DELETE", url.as_str(), &[], &[]).map(drop)
+        Ok(remote.transport.call(Method::DELETE, url.as_str(), &[], Bytes::new()).map(drop)?)
     }
 }
 
 /// Client for a bucket.
 struct Remote {
-    agent: Agent,
+    transport: Transport,
     signer: Signer,
     credentials: Credentials,
     /// Headers for new objects.
     encryption: Vec<(&'static str, String)>,
 }
 
-/// A successful response.
-struct S3Response {
-    text: String,
-    etag: String,
-}
-
 impl Remote {
-    fn of(bucket: &Bucket) -> Result<Self, String> {
+    fn of(bucket: &Bucket, transport: &Transport) -> Result<Self, String> {
         let endpoint = match &bucket.endpoint {
             Some(endpoint) => endpoint.clone(),
             None => aws_endpoint(&bucket.region, &std::env::var(USE_FIPS).unwrap_or_default())?,
@@ -94,20 +91,7 @@ impl Remote {
             Encryption::Kms(key) if key.is_empty() => vec![(ENCRYPTION, "aws:kms".to_owned())],
             Encryption::Kms(key) => vec![(ENCRYPTION, "aws:kms".to_owned()), (KMS_KEY, key.clone())],
         };
-        let is_local = url_host(&endpoint).is_some_and(|host| host == "localhost" || host.starts_with("127.") || host == "[::1]");
-        let mut config = Agent::config_builder()
-            .timeout_global(Some(CALL_MAX))
-            .timeout_connect(Some(CONNECT_MAX))
-            .http_status_as_error(false)
-            .max_redirects(0)
-            .max_redirects_will_error(false)
-            .user_agent(concat!("coffer/", env!("CARGO_PKG_VERSION")));
-        if is_local {
-            config = config.proxy(None);
-        }
-        let is_tls = endpoint.starts_with("https://");
-        let tls = is_tls.then(|| tls::client_config(trusted_by_system()?, None, rustls::DEFAULT_VERSIONS)).transpose()?;
-        Ok(Self { agent: tls::agent(config.build(), tls, DefaultResolver::default()), signer, credentials, encryption })
+        Ok(Self { transport: transport.clone(), signer, credentials, encryption })
     }
 
     fn put(&self, key: &str, source: &mut dyn Read) -> Result<u64, String> {
@@ -115,19 +99,19 @@ impl Remote {
         if (first.len() as u64) < PART_BYTES {
             let mut action = PutObject::new(&self.signer, Some(&self.credentials), key);
             self.encryption.iter().for_each(|(name, value)| action.headers_mut().insert(*name, value.as_str()));
-            self.call("PUT", action.sign(SIGNATURE_LIFETIME).as_str(), &self.encryption, &first)?;
+            self.transport.call(Method::PUT, action.sign(SIGNATURE_LIFETIME).as_str(), &self.encryption, first.clone())?;
             return Ok(first.len() as u64);
         }
-        let begun = self.call("POST", &self.url_to_begin(key)?, &self.encryption, &[])?;
+        let begun = self.transport.call(Method::POST, &self.url_to_begin(key)?, &self.encryption, Bytes::new())?;
         let begun = CreateMultipartUpload::parse_response(&begun.text).map_err(|error| unreadable(&error))?;
         let id = begun.upload_id();
         let sent = self.put_parts(key, id, first, source);
         if sent.is_err() {
             // Abort the upload: stored parts would remain and cost money.
             let url = self.signer.abort_multipart_upload(Some(&self.credentials), key, id).sign(SIGNATURE_LIFETIME);
-            if let Err(error) = self.call("DELETE", url.as_str(), &[], &[]) {
+            if let Err(error) = self.transport.call(Method::DELETE, url.as_str(), &[], Bytes::new()) {
                 tracing::warn!(
-                    error,
+                    error = error.text,
                     key,
                     "an incomplete snapshot upload remains in the bucket: add a lifecycle rule that aborts incomplete uploads"
                 );
@@ -136,40 +120,35 @@ impl Remote {
         sent
     }
 
-    fn get(&self, key: &str) -> Result<Box<dyn Read>, String> {
-        let url = self.signer.get_object(Some(&self.credentials), key).sign(SIGNATURE_LIFETIME);
-        let request = self.agent.get(url.as_str()).config().timeout_global(Some(DOWNLOAD_MAX)).build();
-        let response = request.call().map_err(|error| fault(&error))?;
-        if response.status().is_success() {
-            return Ok(Box::new(response.into_body().into_reader()));
-        }
-        Err(read(response).err().map(|(_, text)| text).unwrap_or_default())
-    }
-
     /// Returns the URL to start a multipart upload. `uploads` has no value, because some storages accept only that form.
     fn url_to_begin(&self, key: &str) -> Result<String, String> {
         let url = self.signer.object_url(key);
         let now = SystemClock.now().rfc3339().parse().map_err(|_| "the clock of this system is wrong")?;
         let (key, secret, token) = (self.credentials.key(), self.credentials.secret(), self.credentials.token());
         let (query, headers) = ([("uploads", "")].into_iter(), self.encryption.iter().map(|(name, value)| (*name, value.as_str())));
-        Ok(sign(&now, Method::Post, url, key, secret, token, self.signer.region(), SIGNATURE_LIFETIME.as_secs(), query, headers).into())
+        Ok(sign(&now, rusty_s3::Method::Post, url, key, secret, token, self.signer.region(), SIGNATURE_LIFETIME.as_secs(), query, headers)
+            .into())
     }
 
-    fn put_parts(&self, key: &str, id: &str, first: Vec<u8>, source: &mut dyn Read) -> Result<u64, String> {
+    fn put_parts(&self, key: &str, id: &str, first: Bytes, source: &mut dyn Read) -> Result<u64, String> {
         let (mut bytes, mut etags, mut next) = (0, Vec::new(), first);
         while !next.is_empty() {
             let number = u16::try_from(etags.len() + 1).map_err(|_| "the snapshot is too large for this storage")?;
             let url = self.signer.upload_part(Some(&self.credentials), key, number, id).sign(SIGNATURE_LIFETIME);
-            etags.push(self.call("PUT", url.as_str(), &[], &next)?.etag);
+            etags.push(self.transport.call(Method::PUT, url.as_str(), &[], next.clone())?.etag);
             bytes += next.len() as u64;
             next = part(source)?;
         }
         let action = self.signer.complete_multipart_upload(Some(&self.credentials), key, id, etags.iter().map(String::as_str));
         let url = action.sign(SIGNATURE_LIFETIME);
         let body = action.body().map_err(|error| error.to_string())?;
-        let response = self.call("POST", url.as_str(), &[], body.as_bytes())?;
-        // This call may return status 200 and still contain an error.
-        if response.text.contains("<Error>") { Err(error_text(200, &response.text)) } else { Ok(bytes) }
+        let is_stored = || self.list(key).is_ok_and(|objects| objects.iter().any(|object| object.name == key && object.bytes == bytes));
+        match self.transport.call(Method::POST, url.as_str(), &[], body.into()) {
+            Ok(_) => Ok(bytes),
+            // An attempt whose response was lost has completed the upload.
+            Err(error) if error.code == "NoSuchUpload" && is_stored() => Ok(bytes),
+            Err(error) => Err(error.text),
+        }
     }
 
     fn list(&self, prefix: &str) -> Result<Vec<SnapshotFile>, String> {
@@ -181,7 +160,7 @@ impl Remote {
                 action.with_continuation_token(more.as_str());
             }
             let url = action.sign(SIGNATURE_LIFETIME);
-            let response = self.call("GET", url.as_str(), &[], &[])?;
+            let response = self.transport.call(Method::GET, url.as_str(), &[], Bytes::new())?;
             let page = ListObjectsV2::parse_response(&response.text).map_err(|error| unreadable(&error))?;
             for object in page.contents {
                 let bytes = object.size.ok_or_else(|| format!("the storage lists {:?} without its size", object.key))?;
@@ -190,33 +169,6 @@ impl Remote {
             more = page.next_continuation_token.filter(|token| !token.is_empty());
             if more.is_none() {
                 return Ok(objects);
-            }
-        }
-    }
-
-    /// Sends a request, and retries it if the storage is overloaded.
-    fn call(&self, method: &str, url: &str, headers: &[(&'static str, String)], body: &[u8]) -> Result<S3Response, String> {
-        let mut next_delay = RetryPolicy::new(RETRIES).delays(2 * CALL_MAX);
-        loop {
-            let mut request = ureq::http::Request::builder().method(method).uri(url);
-            for (name, value) in headers {
-                request = request.header(*name, value);
-            }
-            if method == "PUT" {
-                // Required for buckets with Object Lock, and verified by all storages.
-                request = request.header("content-md5", STANDARD.encode(Md5::digest(body)));
-            }
-            let sent = match method {
-                "GET" | "DELETE" => request.body(()).map(|request| self.agent.run(request)),
-                _ => request.body(body).map(|request| self.agent.run(request)),
-            };
-            let (retry_after, result) = match sent.map_err(|_| "invalid storage settings")? {
-                Ok(response) => (response.headers().retry_after(), read(response)),
-                Err(error) => (None, Err((true, fault(&error)))),
-            };
-            match result {
-                Err((true, text)) => sleep(next_delay(retry_after).ok_or(text)?),
-                result => return result.map_err(|(_, text)| text),
             }
         }
     }
@@ -238,45 +190,14 @@ const ENCRYPTION: &str = "x-amz-server-side-encryption";
 const KMS_KEY: &str = "x-amz-server-side-encryption-aws-kms-key-id";
 
 /// Reads the next part. Shorter than [`PART_BYTES`] only at the end.
-fn part(source: &mut dyn Read) -> Result<Vec<u8>, String> {
+fn part(source: &mut dyn Read) -> Result<Bytes, String> {
     let mut part = Vec::new();
     source.take(PART_BYTES).read_to_end(&mut part).map_err(|error| error.to_string())?;
-    Ok(part)
-}
-
-/// Returns errors with the information whether a retry may succeed.
-fn read(mut response: Response<ureq::Body>) -> Result<S3Response, (bool, String)> {
-    let status = response.status().as_u16();
-    let etag = response.headers().get("etag").and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned();
-    let text = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_string().map_err(|error| (true, fault(&error)))?;
-    if (200..300).contains(&status) {
-        Ok(S3Response { text, etag })
-    } else {
-        Err((status >= 500 || status == 429, error_text(status, &text)))
-    }
-}
-
-/// Returns the error text of the storage, if there is one.
-fn error_text(status: u16, text: &str) -> String {
-    let of = |tag: &str| text.split_once(&format!("<{tag}>")).and_then(|(_, rest)| rest.split_once("</")).map_or("", |(inner, _)| inner);
-    let words: String = format!("{} {}", of("Code"), of("Message")).trim().chars().filter(|c| !c.is_control()).take(TEXT_MAX).collect();
-    format!("the storage returned status {status}: {}", if words.is_empty() { "nothing more" } else { &words })
-}
-
-/// Formats a connection error without the URL.
-fn fault(error: &ureq::Error) -> String {
-    match error {
-        ureq::Error::BadUri(_) => "invalid address of the storage".to_owned(),
-        error => format!("failed to connect to the storage: {error}"),
-    }
+    Ok(part.into())
 }
 
 fn unreadable(error: &dyn std::fmt::Display) -> String {
     format!("failed to parse the storage's response, which may not be compatible with S3: {error}")
-}
-
-fn url_host(url: &str) -> Option<String> {
-    url.parse::<http::Uri>().ok()?.host().map(str::to_owned)
 }
 
 #[cfg(test)]

@@ -1,18 +1,19 @@
-//! HTTP clients for external servers, each with a pool of connections. Requests share a client only if they have the same TLS settings.
+//! HTTP clients for external servers, each with a pool of connections. Requests share a client only if they have the same TLS settings and
+//! allowed networks.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::Uri;
+use http::{Response, Uri, header};
 use http_body_util::Full;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::connector::{CONNECT_MAX, config, tls_error};
-use coffer_outbound::{ClientSettings, HttpProxy, Route, SendError};
-use coffer_sdk::external::{ExternalError, HttpRequest, HttpResponse, TlsTrust, host_and_port, request_error};
+use coffer_outbound::{AllowedNetworks, ClientSettings, HttpProxy, Route, SendError, host_and_port, is_https, read_body};
+use coffer_sdk::external::{ExternalError, HttpRequest, HttpResponse, Idempotent, TlsTrust, request_error};
 use coffer_types::http_proxy::proxy_for;
 
 /// Shorter than the idle timeouts of common load balancers.
@@ -28,6 +29,7 @@ type HttpClient = coffer_outbound::HttpClient<Full<Bytes>>;
 #[derive(PartialEq, Eq, Hash)]
 struct ClientKey {
     trust: blake3::Hash,
+    networks: AllowedNetworks,
     is_https: bool,
     /// Name and value of the variable.
     proxy: Option<(&'static str, String)>,
@@ -38,17 +40,27 @@ struct ClientKey {
 pub(super) struct HttpClients(Mutex<HashMap<ClientKey, (Instant, HttpClient)>>);
 
 impl HttpClients {
-    pub(super) async fn send(&self, request: HttpRequest, trust: &TlsTrust) -> Result<HttpResponse, ExternalError> {
+    pub(super) async fn send(
+        &self,
+        request: HttpRequest,
+        trust: &TlsTrust,
+        networks: &AllowedNetworks,
+    ) -> Result<HttpResponse, ExternalError> {
         let url = request.uri().clone();
-        self.client(&url, trust)?.send(request).await.map_err(|error| match error {
+        let client = self.client(&url, trust, networks)?;
+        let result = match request.extensions().get() {
+            Some(Idempotent) => client.send_idempotent(request).await,
+            None => client.send(request).await,
+        };
+        result.map_err(|error| match error {
             SendError::Dial(error) => ExternalError::new(error),
             SendError::Broken(reason) => request_error(&url, &reason),
         })
     }
 
-    fn client(&self, url: &Uri, trust: &TlsTrust) -> Result<HttpClient, ExternalError> {
+    fn client(&self, url: &Uri, trust: &TlsTrust, networks: &AllowedNetworks) -> Result<HttpClient, ExternalError> {
         let proxy = proxy_for(url, &|name| std::env::var(name).ok());
-        let key = ClientKey { trust: hash(trust), is_https: url.scheme_str() == Some("https"), proxy };
+        let key = ClientKey { trust: hash(trust), networks: networks.clone(), is_https: is_https(url), proxy };
         let mut clients = self.0.lock();
         clients.retain(|_, (created, _)| created.elapsed() < CLIENT_LIFETIME);
         if let Some((_, client)) = clients.get(&key) {
@@ -62,12 +74,27 @@ impl HttpClients {
     }
 }
 
+/// Sends one request on a connection of its own, and reads a response of at most `bytes_max` within `limit`.
+pub(super) async fn exchange(
+    settings: ClientSettings,
+    mut request: HttpRequest,
+    bytes_max: usize,
+    limit: Duration,
+) -> Result<Response<Bytes>, SendError> {
+    request.headers_mut().insert(header::USER_AGENT, header::HeaderValue::from_static(coffer_outbound::USER_AGENT));
+    let response = async { read_body(HttpClient::new(settings).send(request).await?, bytes_max).await };
+    tokio::time::timeout(limit, response)
+        .await
+        .unwrap_or_else(|_| Err(SendError::Broken(format!("no response within {} s", limit.as_secs()))))
+}
+
 fn settings(key: &ClientKey, url: &Uri, trust: &TlsTrust) -> Result<ClientSettings, ExternalError> {
     let proxy = key.proxy.as_ref().map(|(variable, value)| HttpProxy::parse(variable, value, || config(&TlsTrust::default())));
     // A system without authorities can still call servers without TLS.
-    let tls = key.is_https.then(|| config(trust)).transpose().map_err(|error| tls_error(&host_and_port(url).0, &error))?;
+    let tls = key.is_https.then(|| config(trust)).transpose().map_err(|error| tls_error(host_and_port(url).0, &error))?;
     Ok(ClientSettings {
         route: proxy.transpose().map_err(ExternalError)?.map_or(Route::Direct, Route::Proxy),
+        networks: key.networks.clone(),
         tls: tls.map(Arc::new),
         server_name: trust.name.clone(),
         connect_timeout: CONNECT_MAX,
@@ -87,46 +114,4 @@ fn hash(trust: &TlsTrust) -> blake3::Hash {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::convert::Infallible;
-    use std::net::SocketAddr;
-
-    use hyper::server::conn::http1;
-    use hyper::service::service_fn;
-    use hyper_util::rt::TokioIo;
-    use tokio::net::TcpListener;
-
-    use super::*;
-    use crate::server::connector::Network;
-    use coffer_sdk::external::{ExternalRequest, call_once};
-
-    /// Starts a server that responds with the address of its client.
-    async fn start_server() -> SocketAddr {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        tokio::spawn(async move {
-            while let Ok((stream, client)) = listener.accept().await {
-                let respond = move |_| async move { Ok::<_, Infallible>(http::Response::new(client.to_string())) };
-                tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service_fn(respond)));
-            }
-        });
-        address
-    }
-
-    #[tokio::test]
-    async fn a_connection_is_reused_only_with_the_same_settings_and_without_a_pinned_address() {
-        let (network, server) = (Network::default(), start_server().await);
-        let client_address = async |trust: &TlsTrust, at| {
-            let request = ExternalRequest { url: format!("http://{server}/"), at, ..ExternalRequest::default() };
-            let body = call_once(&network, request, trust).await.unwrap().body;
-            // The connection returns to the pool in a task of its own.
-            tokio::time::sleep(Duration::from_millis(20)).await;
-            body
-        };
-        let (usual, insecure) = (TlsTrust::default(), TlsTrust { insecure_skip_verify: true, ..TlsTrust::default() });
-        let first = client_address(&usual, None).await;
-        assert_eq!(client_address(&usual, None).await, first);
-        assert_ne!(client_address(&insecure, None).await, first);
-        assert_ne!(client_address(&usual, Some(server.ip())).await, first);
-    }
-}
+mod tests;
