@@ -56,7 +56,8 @@ impl Provider {
         public.insert("kid".to_owned(), id.into());
         *self.keys.lock() = json!({ "keys": [public] });
         move |project| {
-            let claims = json!({ "sub": project, "aud": "ci", "project_path": project, "exp": SystemClock.now().secs() + 600 });
+            let now = SystemClock.now().secs();
+            let claims = json!({ "sub": project, "aud": "ci", "project_path": project, "iat": now, "exp": now + 600 });
             json!({ "role": "ci", "jwt": key.sign(id, &object(claims)).unwrap().expose() })
         }
     }
@@ -92,7 +93,8 @@ fn one_policy_gives_each_project_of_a_provider_its_folder() {
 fn the_health_of_the_seal_is_served_without_a_token_and_while_sealed() {
     check_both(|api| {
         let status = || Api { token: "", ..api }.call("GET", "sys/seal-backend-status", "");
-        let expected = json!({ "healthy": true, "backends": [{ "name": "shamir", "healthy": true }] });
+        let shamir = json!({ "name": "shamir", "configured": true, "disabled": false, "healthy": true });
+        let expected = json!({ "healthy": true, "backends": [shamir], "fully_wrapped": true });
         assert_eq!(status(), expected);
         api.put("sys/seal", json!({}));
         assert_eq!(status(), expected);

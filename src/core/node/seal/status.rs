@@ -73,11 +73,16 @@ pub struct SealBackendStatus {
     #[serde(flatten)]
     health: SealHealth,
     backends: Vec<NamedSealHealth>,
+    /// Whether the key of the cluster is encrypted with each of the seals that are not disabled.
+    fully_wrapped: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct NamedSealHealth {
     name: String,
+    /// Always true: a seal that is not configured is not listed.
+    configured: bool,
+    disabled: bool,
     #[serde(flatten)]
     health: SealHealth,
 }
@@ -97,12 +102,18 @@ impl SealHealth {
 
 impl Seal {
     /// `sys/seal-backend-status`.
-    pub fn backend_status(&self) -> SealBackendStatus {
-        let seals = self.seals.current.health();
-        SealBackendStatus {
-            health: SealHealth::of(seals.iter().filter_map(|(_, since)| *since).min()),
-            backends: seals.into_iter().map(|(name, since)| NamedSealHealth { name, health: SealHealth::of(since) }).collect(),
-        }
+    ///
+    /// # Errors
+    /// If the seal's configuration cannot be read.
+    pub fn backend_status(&self) -> Result<SealBackendStatus, SealError> {
+        let current = self.seals.current.health();
+        let former = self.seals.former.iter().flat_map(|former| former.health());
+        let backend = |disabled| move |(name, since)| NamedSealHealth { name, configured: true, disabled, health: SealHealth::of(since) };
+        Ok(SealBackendStatus {
+            health: SealHealth::of(current.iter().filter_map(|(_, since)| *since).min()),
+            backends: current.into_iter().map(backend(false)).chain(former.map(backend(true))).collect(),
+            fully_wrapped: self.present_seal()?.is_none_or(|(_, name)| name == self.seals.current.name()),
+        })
     }
 
     /// `sys/seal-status`.

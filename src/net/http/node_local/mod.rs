@@ -127,7 +127,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "seal-backend-status",
         &[Read],
         "Returns for each seal whether this node's last call to it has succeeded.",
-        SyncHandler(|request| result(Ok(request.core.seal().backend_status()))),
+        SyncHandler(|request| result(request.core.seal().backend_status())),
     )
     .id("seal-backend-status"),
     endpoint(
