@@ -270,6 +270,20 @@ groups:
         annotations:
           summary: "{{ $labels.site }} fails to rotate a credential"
           runbook: docs/runbooks/findings.md#rotation_failing
+      - alert: CofferSecretsSyncRefused
+        expr: max by (set, site, node) (coffer_health_finding{finding="secrets_sync_refused"}) == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "A destination of {{ $labels.site }} refuses a login or a secret"
+          runbook: docs/runbooks/findings.md#secrets_sync_refused
+      - alert: CofferSecretsSyncBehind
+        expr: max by (set, site, node) (coffer_health_finding{finding="secrets_sync_behind"}) == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "A destination of {{ $labels.site }} has outdated copies"
+          runbook: docs/runbooks/findings.md#secrets_sync_behind
       - alert: CofferIrrevocableLeases
         expr: max by (set, site, node) (coffer_health_finding{finding="irrevocable_leases"}) == 1
         for: 10m

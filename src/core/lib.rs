@@ -22,6 +22,7 @@ mod observer;
 mod pipeline;
 pub mod set;
 pub mod snapshots;
+mod sync;
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod testing;
 
@@ -75,6 +76,8 @@ const HEALTH_INTERVAL: std::time::Duration = std::time::Duration::from_millis(25
 /// Services of one node, for the layers above.
 pub struct Core {
     context: Arc<NodeContext>,
+    #[cfg(test)]
+    secrets_sync: Arc<sync::SecretsSync>,
     options: CoreOptions,
     upstream: Arc<dyn Upstream>,
     mounts: Arc<MountTable>,

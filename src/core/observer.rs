@@ -95,16 +95,17 @@ mod tests {
     use crate::audit::AuditRow;
     use crate::base::cluster_identity::ClusterIdentity;
     use crate::base::history_keys;
-    use crate::base::{CacheRegistry, NamespaceRow, identity_keys, keys};
+    use crate::base::{CacheRegistry, NamespaceRow, identity_keys, keys, sync_keys};
     use crate::history::HistoryConfig;
     use crate::mounts::{Cors, MountConfig, MountEntry};
     use crate::node::seal::rotate::rotate;
     use crate::set::promotions::PromotionRecord;
+    use crate::sync::{Destination, SecretId};
     use crate::testing::TestCore;
     use coffer_barrier::Txn;
     use coffer_sdk::{Endpoint, Engine, EngineKind, FieldData, MountClass, Operation, open};
     use coffer_state_machine::Command;
-    use coffer_types::{NamespaceId, RowKey, Secret};
+    use coffer_types::{NamespaceId, RowKey, Secret, Ttl};
 
     /// One cache: changes a row that it depends on, and reads the value that the cache derives from the row.
     struct Case<'t> {
@@ -145,6 +146,21 @@ mod tests {
         }
     }
 
+    fn paused_destination(n: u8) -> Destination {
+        Destination {
+            id: n.to_string(),
+            namespace_id: NamespaceId::ROOT,
+            namespace_path: String::new(),
+            kind: "vault".to_owned(),
+            name: n.to_string(),
+            settings: Default::default(),
+            check_interval: Ttl(60),
+            max_delay: Ttl(60),
+            exposure: Some("theft".to_owned()),
+            ending: None,
+        }
+    }
+
     fn cases(test: &TestCore) -> Vec<Case<'_>> {
         let (core, ctx) = (&test.core, &test.node.context);
         let begin = move || ctx.begin().unwrap();
@@ -174,6 +190,16 @@ mod tests {
                     );
                 },
                 || core.context.namespaces().unwrap().at("a/").unwrap().row.custom_metadata.clone(),
+            ),
+            case(
+                "associations",
+                |txn, n| txn.put_json(sync_keys::association(&n.to_string(), "m/"), &true),
+                || core.secrets_sync.associations_of(&SecretId::new("m", "a")).unwrap().len(),
+            ),
+            case(
+                "secrets sync",
+                |txn, n| txn.put_json(paused_destination(n).key(), &paused_destination(n)),
+                || core.secrets_sync.faults().unwrap().len(),
             ),
             case(
                 "history",

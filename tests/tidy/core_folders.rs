@@ -13,13 +13,14 @@ const FOLDERS: &[(&str, &[&str])] = &[
     ("mounts", &["base", "jobs", "access"]),
     ("history", &["base", "jobs", "access", "mounts"]),
     ("maintenance", &["base", "jobs", "access", "mounts", "history"]),
+    ("sync", &["base", "mounts"]),
     ("node", &["base"]),
     ("snapshots", &["base", "jobs", "access", "mounts", "node"]),
     ("migrate", &["base", "jobs", "access", "audit", "mounts", "node", "snapshots"]),
     ("set", &["base", "jobs", "access", "mounts", "history", "node", "snapshots"]),
     ("audit", &["base", "mounts", "set"]),
-    ("health", &["base", "jobs", "access", "mounts", "history", "node", "snapshots", "set", "audit"]),
-    ("api", &["base", "jobs", "access", "mounts", "history", "node", "snapshots", "migrate", "set", "audit", "health"]),
+    ("health", &["base", "jobs", "access", "mounts", "history", "node", "snapshots", "set", "audit", "sync"]),
+    ("api", &["base", "jobs", "access", "mounts", "history", "node", "snapshots", "migrate", "set", "audit", "health", "sync"]),
     ("pipeline", &["base", "jobs", "access", "mounts", "history", "node", "snapshots", "set", "audit", "api"]),
 ];
 

@@ -55,6 +55,7 @@ mod snapshot_auto;
 mod specs;
 #[cfg(test)]
 mod specs_tests;
+mod sync;
 #[cfg(test)]
 mod tests;
 mod token;
@@ -108,6 +109,7 @@ pub use shares::{KeyShareApi, UnauthenticatedAccessSwitch};
 pub use sites::SitesApi;
 pub use snapshot_auto::SnapshotAutoApi;
 pub use specs::{SpecsApi, route_base};
+pub use sync::SyncApi;
 pub use token::TokenApi;
 pub use tools::ToolsApi;
 pub use upgrade::UpgradeApi;

@@ -2,6 +2,8 @@
 //!
 //! The move is one log entry, so it is complete when the client receives the response. The status that clients poll reports that.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -11,13 +13,14 @@ use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint, keys};
 use crate::jobs::JobKind;
 use crate::mounts::MountPath;
+use crate::sync::SecretsSync;
 use coffer_barrier::Txn;
 use coffer_sdk::Operation::{Read, Update};
 use coffer_sdk::{Access, Call, EngineError, Field, FieldType, Fields, MountClass, Reply, WriteScope};
 use coffer_types::Scope;
 
 /// `sys/remount`.
-pub struct RemountApi(pub MountsApi);
+pub struct RemountApi(pub MountsApi, pub(crate) Arc<SecretsSync>);
 
 type Endpoint = SystemEndpoint<RemountApi>;
 
@@ -113,6 +116,11 @@ impl RemountApi {
         if self.0.leases.is_revoked_with_mount(txn, call.caller, &row.uuid)? {
             return Err(EngineError::invalid(format!(
                 "moving \"{full_from}\" revokes its tokens, including that of this request: log in with another auth method"
+            )));
+        }
+        if from.namespace.id != to.namespace.id && self.1.has_associations(&row.uuid)? {
+            return Err(EngineError::invalid(format!(
+                "\"{full_from}\" can't move to another namespace: remove its associations in sys/sync first"
             )));
         }
         deletion_protection::check_location(to.namespace, scope, &row)?;

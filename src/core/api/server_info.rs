@@ -66,12 +66,6 @@ static ENDPOINTS: &[Endpoint] = &[
     .fields(Fields::Any)
     .id("internal-count-requests"),
     Endpoint::new(
-        "activation-flags",
-        &[Read],
-        "Returns the activated features that are off by default, of which there are none.",
-        SyncHandler(|_, _, _| Ok(Reply::json(json!({ "activated": [] })))),
-    ),
-    Endpoint::new(
         "experiments",
         &[Read],
         "Returns the available experiments, of which there are none.",

@@ -62,6 +62,7 @@ impl Services {
             Arc::new(freshness_checks(pipeline.freshness.clone())),
             Arc::new(shared_credentials(pipeline.sites.clone(), self.tokens.clone(), self.jobs.clone())),
             Arc::new(shared_revocations(pipeline.sites.clone(), self.leases.clone())),
+            Arc::new(self.secrets_sync.service()),
             Arc::new(history_retention(self.history.clone())),
         ]
     }

@@ -33,7 +33,7 @@ impl Services {
         let system: Vec<Arc<dyn SystemBackend>> = vec![
             Arc::new(api::InternalUiApi { mounts: self.mounts.clone(), policies: self.policies.clone() }),
             Arc::new(api::NamespacesApi { context: self.context.clone(), mounts: self.mounts.clone() }),
-            Arc::new(api::RemountApi(secret_mounts.clone())),
+            Arc::new(api::RemountApi(secret_mounts.clone(), self.secrets_sync.clone())),
             Arc::new(secret_mounts),
             Arc::new(auth_mounts),
             Arc::new(api::AuditApi {
@@ -46,6 +46,12 @@ impl Services {
             Arc::new(api::PasswordPoliciesApi(self.mounts.passwords().clone())),
             Arc::new(api::LockedUsersApi(self.mounts.clone())),
             Arc::new(api::ManagedKeysApi { context: self.context.clone(), mounts: self.mounts.clone(), upstream: self.upstream.clone() }),
+            Arc::new(api::SyncApi {
+                context: self.context.clone(),
+                mounts: self.mounts.clone(),
+                policies: self.policies.clone(),
+                sync: self.secrets_sync.clone(),
+            }),
             Arc::new(api::CountersApi),
             Arc::new(api::ActivityApi { log: self.tokens.activity().clone(), mounts: self.mounts.clone() }),
             Arc::new(api::QuotasApi { quotas: self.quotas.clone(), mounts: self.mounts.clone() }),

@@ -36,6 +36,7 @@ use super::set::{
 };
 use super::snapshots::auto::{AutoSnapshots, ObjectStorage};
 use super::snapshots::{LoadedSnapshots, Snapshots};
+use super::sync::SecretsSync;
 use super::{Core, FirstRowsOfCore};
 use coffer_audit::{AuditDeviceKind, LastResort};
 use coffer_failover::VoterClient;
@@ -96,6 +97,7 @@ struct Services {
     leases: Arc<LeaseManager>,
     jobs: Arc<JobStore>,
     history: Arc<History>,
+    secrets_sync: Arc<SecretsSync>,
     lockouts: Arc<LockoutTracker>,
     quotas: Arc<QuotaManager>,
     wrapping: Arc<ResponseWrapper>,
@@ -128,6 +130,8 @@ impl Core {
         let active_services = services.active_services(&pipeline);
         Arc::new(Self {
             context: services.context,
+            #[cfg(test)]
+            secrets_sync: services.secrets_sync,
             options: services.options,
             upstream: services.upstream,
             mounts: services.mounts,
@@ -164,6 +168,7 @@ impl Services {
             leases: self.leases.clone(),
             autopilot: self.autopilot.clone(),
             auto_snapshots: self.auto_snapshots.clone(),
+            secrets_sync: self.secrets_sync.clone(),
             replication: self.replication.clone(),
             dr_replication: self.dr_replication.clone(),
         })
@@ -240,6 +245,7 @@ impl Services {
             leases,
             jobs: Arc::new(JobStore::new(context.clone(), options.max_request_duration)),
             history: History::new(context.clone(), mounts.clone()),
+            secrets_sync: SecretsSync::new(context.clone(), mounts.clone()),
             quotas: Arc::new(QuotaManager::new(context.clone())),
             wrapping: Arc::new(ResponseWrapper::new(context.clone(), tokens.clone(), options.api_addr.clone())),
             lifecycle: Lifecycle::new(context.clone(), seal.clone()),

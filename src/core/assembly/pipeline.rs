@@ -6,7 +6,7 @@ use tokio::sync::watch;
 
 use super::Services;
 use crate::api::CoreEndpoints;
-use crate::base::{ErrorStatus, RotationAuditor, Rounds, SiteSet};
+use crate::base::{ErrorStatus, Rounds, SiteSet, TaskAuditor};
 use crate::pipeline::Pipeline;
 use crate::pipeline::admission::{Admission, AdmissionController};
 use crate::pipeline::prepare::{Auditor, Preparer};
@@ -52,7 +52,7 @@ impl Services {
         let reporter =
             Arc::new(Reporter { context: self.context.clone(), mounts: self.mounts.clone(), primary: primary.clone(), error_status });
 
-        self.context.set_auditor(&(auditor.clone() as Arc<dyn RotationAuditor>));
+        self.context.set_auditor(&(auditor.clone() as Arc<dyn TaskAuditor>));
         self.context.set_sites(&(freshness.sites.clone() as Arc<dyn SiteSet>));
         self.mounts.plugins().set_forwarder(Arc::<PrimaryForwarder>::downgrade(primary));
         Arc::new(Pipeline {

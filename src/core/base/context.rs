@@ -6,8 +6,8 @@ mod permits;
 mod portable;
 mod recorder;
 mod release;
-mod rotation_audit;
 mod site_set;
+mod task_audit;
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,9 +22,10 @@ pub use commit::{Cause, Commit};
 pub use node_checks::NodeCheck;
 pub use recorder::ChangeRecorder;
 pub use release::put_upgraded;
-pub use rotation_audit::RotationAuditor;
 pub use site_set::{RemoteCommit, SiteSet};
+pub use task_audit::TaskAuditor;
 
+use self::recorder::RunningWrites;
 use super::combining::Combiner;
 use super::durability::DurabilityGate;
 use super::namespaces::NamespaceTable;
@@ -115,8 +116,10 @@ pub struct NodeContext {
     is_closed: Arc<AtomicBool>,
     gate: OnceLock<Weak<dyn DurabilityGate>>,
     sites: OnceLock<Weak<dyn SiteSet>>,
-    auditor: OnceLock<Weak<dyn RotationAuditor>>,
+    auditor: OnceLock<Weak<dyn TaskAuditor>>,
     recorder: OnceLock<Weak<dyn ChangeRecorder>>,
+    marker: OnceLock<Weak<dyn ChangeRecorder>>,
+    running_writes: RunningWrites,
     /// Commits of portable rows hold it for reading, and a restore for writing.
     portable_writes: RwLock<()>,
     /// A rotation holds it for reading while it changes an external system, and a restore for writing.
@@ -125,7 +128,7 @@ pub struct NodeContext {
 
 prove_sync!(
     NodeContext: store, raft, clock, entropy, connector, host_access, api_version, redacts_cluster_name, caches, namespaces, keys,
-    row_locks, combiner, paused, is_closed, gate, sites, auditor, recorder, portable_writes, rotations
+    row_locks, combiner, paused, is_closed, gate, sites, auditor, recorder, marker, running_writes, portable_writes, rotations
 );
 
 /// Writes that wait: shared ones for performance replication, all for disaster recovery replication.
@@ -192,6 +195,8 @@ impl NodeContext {
             sites: OnceLock::new(),
             auditor: OnceLock::new(),
             recorder: OnceLock::new(),
+            marker: OnceLock::new(),
+            running_writes: RunningWrites::default(),
             portable_writes: RwLock::default(),
             rotations: RwLock::default(),
         }

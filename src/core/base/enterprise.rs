@@ -14,7 +14,7 @@ const ENDPOINTS: &[(&str, &str, &str)] = &[
     ("system", "policies/rotation", "rotation policies"),
     ("system", "reporting", "reporting scans"),
     ("system", "sealwrap", "seal wrapping"),
-    ("system", "sync", "secrets sync"),
+    ("system", "sync/github-apps", "secrets sync to GitHub"),
     ("azure", "static-creds", "static roles for Azure"),
     ("azure", "static-roles", "static roles for Azure"),
     ("pki", "cmp", "CMPv2"),
@@ -26,6 +26,7 @@ const ENDPOINTS: &[(&str, &str, &str)] = &[
     ("pki", "scep", "SCEP"),
 ];
 
+const DESTINATION_TYPES: &[&str] = &["aws-sm", "azure-kv", "gcp-sm", "gh", "vercel-project"];
 const MOUNT_TYPES: &[&str] = &["keymgmt", "kmip", "saml", "scep", "spiffe", "transform"];
 
 /// Explains why a mount of `mount_type` has no endpoint at `path`.
@@ -39,6 +40,11 @@ pub fn explain_missing_endpoint(mount_type: &str, path: &str) -> Option<String> 
 /// Explains why no engine or auth method has the name `mount_type`.
 pub fn explain_missing_mount_type(mount_type: &str) -> Option<String> {
     MOUNT_TYPES.contains(&mount_type).then(|| explain(&format!("mounts of type {mount_type}")))
+}
+
+/// Explains why secrets sync has no destinations of the type `kind`.
+pub fn explain_missing_destination_type(kind: &str) -> Option<String> {
+    DESTINATION_TYPES.contains(&kind).then(|| explain(&format!("destinations of type {kind}")))
 }
 
 fn explain(feature: &str) -> String {

@@ -31,6 +31,7 @@ mod rounds;
 mod row_cache;
 pub mod row_locks;
 mod row_value;
+pub mod sync_keys;
 mod wait_times;
 
 pub use active_node_service::{ActiveNodeService, BackgroundTask, LoopService, StartError};
@@ -42,8 +43,8 @@ pub use coffer_raft::CommitError;
 pub use coffer_sdk::system::{SystemApi, SystemBackend, SystemEndpoint, SystemHandler};
 pub use combining::{Combining, ProposedView};
 pub use context::{
-    Cause, ChangeRecorder, Commit, NodeCheck, NodeContext, RemoteCommit, RotationAuditor, SealedError, SiteSet, WriteBlockGuard,
-    WriteError, put_upgraded,
+    Cause, ChangeRecorder, Commit, NodeCheck, NodeContext, RemoteCommit, SealedError, SiteSet, TaskAuditor, WriteBlockGuard, WriteError,
+    put_upgraded,
 };
 pub use durability::{Durability, DurabilityGate};
 pub use footprint::{Footprint, FootprintState, LogMark, MissingSites, ReadSet};

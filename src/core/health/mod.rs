@@ -23,6 +23,7 @@ use crate::node::autopilot::Autopilot;
 use crate::node::seal::Seal;
 use crate::set::{HealthScope, HealthSource, Replication, Upstream};
 use crate::snapshots::auto::AutoSnapshots;
+use crate::sync::SecretsSync;
 
 pub use nodes::NODE_REPORT_URI;
 
@@ -36,6 +37,7 @@ pub(crate) struct HealthDeps {
     pub leases: Arc<LeaseManager>,
     pub autopilot: Arc<Autopilot>,
     pub auto_snapshots: Arc<AutoSnapshots>,
+    pub(crate) secrets_sync: Arc<SecretsSync>,
     pub replication: Arc<Replication>,
     pub dr_replication: Arc<Replication>,
 }

@@ -16,7 +16,7 @@ use crate::node::drill::Drill;
 const ROWS_MAX: usize = 1000;
 /// A job that has failed less often may have met a failover or a restart.
 const JOB_FAILURES_MIN: u32 = 3;
-/// The number of issuers, and of failing rotations, that a site names.
+/// The number of issuers, of failing rotations and of destinations that a site names.
 const NAMES_MAX: usize = 8;
 const ERROR_CHARS_MAX: usize = 300;
 
@@ -70,6 +70,8 @@ impl HealthReporter {
         for index in portable::SCOPES.map(keys::irrevocable_leases) {
             work.irrevocable_leases += txn.stored_paths(&index, None, ROWS_MAX)?.len();
         }
+        work.sync_faults = self.deps.secrets_sync.faults()?;
+        work.sync_faults.truncate(NAMES_MAX);
         let rotations = self.failing_rotations(txn)?;
         work.rotation_error = rotations.first().and_then(|first| Some(first.error.as_ref()?.chars().take(ERROR_CHARS_MAX).collect()));
         work.failing_rotations = rotations.into_iter().map(|rotation| rotation.path).collect();

@@ -1,6 +1,6 @@
 //! The rule of a restore for each row of the core. Engines declare theirs: see [`coffer_sdk::EngineKind::on_restore`].
 
-use crate::base::{identity_keys, keys, portable};
+use crate::base::{identity_keys, keys, portable, sync_keys};
 use coffer_sdk::{MountClass, OnRestore};
 use coffer_types::release::upgraded_row;
 use coffer_types::{NamespaceId, RowKey, Scope};
@@ -28,9 +28,10 @@ const GRANTS: &[(&str, &str)] = &[
     ("identity/group/", "identity/group/id/"),
 ];
 
-/// Returns the rule for a row that even an exact restore keeps: backups continue, and a stolen site gets nothing back.
+/// Returns the rule for a row that even an exact restore keeps: backups and secrets sync continue, and a stolen site gets nothing back.
 pub(super) fn set_rule(key: &RowKey) -> Option<OnRestore> {
     let is_kept = keys::set_snapshots().contains(key)
+        || sync_keys::all().contains(key)
         || keys::exposure().contains(key)
         || [keys::shared_batch_token_key(), keys::token_keys_floor(), keys::site_removals()].contains(key);
     if is_kept { Some(OnRestore::Kept) } else { (*key == upgraded_row()).then_some(OnRestore::Final) }

@@ -94,7 +94,7 @@ impl Namespace {
 }
 
 /// Paths below `sys/` that namespaces other than root have. Everything else is about the cluster.
-const SYSTEM_PATHS: [&str; 29] = [
+const SYSTEM_PATHS: [&str; 30] = [
     "auth",
     "capabilities",
     "capabilities-accessor",
@@ -122,6 +122,7 @@ const SYSTEM_PATHS: [&str; 29] = [
     "revoke",
     "revoke-force",
     "revoke-prefix",
+    "sync",
     "tools",
     "wrapping",
 ];

@@ -14,6 +14,7 @@ pub mod certificate_path;
 pub mod certificate_summary;
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod conformance;
+mod current_secret;
 pub mod database_plugin;
 mod endpoint;
 pub mod entity;
@@ -62,6 +63,7 @@ use serde_json::{Map, Value};
 pub use alarm_clock::AlarmClock;
 pub use backend::{Backend, Endpoint, EndpointTable, Handler, MountRows, RowAccess, open};
 pub use coffer_types::ExactNumbers;
+pub use current_secret::{CurrentSecret, SECRET_ROWS};
 pub use endpoint::{EndpointOf, HandlerFuture, HasRoute, RouteError, find_endpoint, ready, routes};
 pub use entity::Entity;
 pub use error::EngineError;
@@ -194,6 +196,13 @@ pub trait Engine: Send + Sync + 'static {
     /// If storage fails.
     fn issuer_expiry(&self, _storage: &mut Storage<'_>) -> Result<Option<Timestamp>, EngineError> {
         Ok(None)
+    }
+    /// Returns the secret at `path` of a versioned key-value store, unless a read would find none.
+    ///
+    /// # Errors
+    /// If storage fails.
+    fn current_secret(&self, _path: &str, _now: Timestamp, _storage: &mut Storage<'_>) -> Result<Option<CurrentSecret>, EngineError> {
+        Err(EngineError::Unsupported)
     }
     /// Returns the credentials that can be rotated on a schedule.
     fn root_credential(&self) -> Option<&dyn root_rotation::RootCredential> {

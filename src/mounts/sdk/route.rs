@@ -37,6 +37,8 @@ pub enum WriteScope {
 /// The state that an endpoint of the core reads. An engine's endpoint with [`WriteScope::Nothing`] reads only its transaction.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ReadScope {
+    /// The memory of the primary's active node, so a secondary forwards the request.
+    Primary,
     /// The memory of the active node too.
     ActiveNode,
     /// Stored rows and their caches, so a standby serves the request.
@@ -196,6 +198,11 @@ impl Route {
         }
         let declared = sent.data.0.iter().filter(|(name, _)| is_declared(name)).map(|(name, value)| (name.clone(), value.clone()));
         Some(Request { data: FieldData(declared.collect()), ..sent.clone() })
+    }
+
+    /// Reports whether a secondary forwards each request without running it, if its mount is shared.
+    pub fn needs_primary(&self) -> bool {
+        self.writes == WriteScope::Shared || self.reads == ReadScope::Primary
     }
 
     /// Reports whether `operation` removes an object that may be shared. Finding none proves nothing at a site that is behind.

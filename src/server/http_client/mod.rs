@@ -18,7 +18,8 @@ use coffer_types::http_proxy::proxy_for;
 
 /// Shorter than the idle timeouts of common load balancers.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-const IDLE_PER_HOST_MAX: usize = 16;
+/// Covers the concurrent transfers of secrets sync.
+const IDLE_PER_HOST_MAX: usize = 32;
 /// The next client reads the system's authorities again.
 const CLIENT_LIFETIME: Duration = Duration::from_secs(300);
 const CLIENTS_MAX: usize = 256;

@@ -199,6 +199,22 @@ pub struct Work {
     pub is_held: bool,
     /// Whether a restore has held the expiry of leases, although no operator has asked for that.
     pub holds_expiry: bool,
+    /// The first destinations of secrets sync that need an operator.
+    pub sync_faults: Vec<SyncFault>,
+}
+
+/// A destination of secrets sync whose copies are not up to date, or soon won't be.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SyncFault {
+    /// The path of its namespace; empty for root.
+    pub namespace: String,
+    /// Its name.
+    pub name: String,
+    /// Whether it refuses a login or a secret, instead of being late.
+    pub is_refusal: bool,
+    /// The cause.
+    pub reason: String,
 }
 
 /// A schedule of automated snapshots at one site.

@@ -136,6 +136,10 @@ kinds! {
     JobFailing = "job_failing",
     /// A credential is not rotated.
     RotationFailing = "rotation_failing",
+    /// A destination of secrets sync refuses a login or a secret.
+    SecretsSyncRefused = "secrets_sync_refused",
+    /// A destination of secrets sync lacks a change for too long.
+    SecretsSyncBehind = "secrets_sync_behind",
     /// Leases can't be revoked.
     IrrevocableLeases = "irrevocable_leases",
     /// Rotations and revocations are held.

@@ -129,6 +129,8 @@ fn each_fault_has_its_findings_and_no_others() {
         (|set| set.sites[1].backups[0].obstacle = Some("no credentials".into()), &[Kind::BackupNotReady]),
         (|set| set.sites[1].work.failing_jobs = 1, &[Kind::JobFailing]),
         (|set| set.sites[0].work.failing_rotations = vec!["auth/ldap/config".into()], &[Kind::RotationFailing]),
+        (|set| set.sites[0].work.sync_faults = vec![SyncFault { is_refusal: true, ..SyncFault::default() }], &[Kind::SecretsSyncRefused]),
+        (|set| set.sites[0].work.sync_faults = vec![SyncFault::default()], &[Kind::SecretsSyncBehind]),
         (|set| set.sites[1].work.irrevocable_leases = 1, &[Kind::IrrevocableLeases]),
         (|set| set.sites[1].work.is_held = true, &[Kind::RotationsHeld]),
         (|set| set.sites[1].dr_token_expires_ms = Some(NOW_MS - 1), &[Kind::DrTokenExpires]),

@@ -20,6 +20,8 @@ pub enum Action {
     RunPluginPeriodic,
     /// The scheduled rotation of a root credential.
     Rotate,
+    /// A transfer of secrets sync.
+    SyncSecrets,
     /// A write on behalf of a client, such as the final change of a job.
     AcceptWrite,
 }
@@ -100,7 +102,7 @@ pub fn permits(conditions: &SiteConditions, action: Action) -> Result<(), Permit
         Action::RunPeriodic => &[NoLease, NoConfirmation, ClockInDoubt],
         Action::RunPluginPeriodic => &[Replaced, Returning, NoLease, NoConfirmation, Held, ClockInDoubt],
         Action::AcceptWrite => &[ReadOnly, Returning, NoLease, NoConfirmation],
-        Action::Rotate => &[ReadOnly, Replaced, Returning, NoLease, NoConfirmation, Held, ClockInDoubt],
+        Action::Rotate | Action::SyncSecrets => &[ReadOnly, Replaced, Returning, NoLease, NoConfirmation, Held, ClockInDoubt],
     };
     match obstacles.iter().find(|refusal| refusal.applies_to(conditions)) {
         Some(refusal) => Err(*refusal),

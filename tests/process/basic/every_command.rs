@@ -84,6 +84,11 @@ const SCRIPT: &str = "
     0 undo -from=0s -dry-run
     0 history purge kv/data/a
     0 jobs
+    0 sync accept kv/copies/
+    2 sync add shop kv/a/
+    0 sync status
+    2 sync check shop
+    2 sync remove shop
     2 unwrap none
     0 namespace create team
     0 namespace list

@@ -119,7 +119,7 @@ fn missing_features_of_vault_enterprise_are_named() {
         coffer auth enable saml                                  # → Coffer has no mounts of type saml
         coffer write ca/config/est enabled=true                  # → Coffer has no EST
         coffer read sys/license/status                           # → Coffer has no licence keys
-        coffer list sys/sync/destinations                        # → Coffer has no secrets sync
+        coffer read sys/sealwrap/rewrap                          # → Coffer has no seal wrapping
         coffer write -namespace=team sys/policies/egp/a policy=b # → Coffer has no Sentinel policies";
     run_commands(folder.path(), &cluster, commands);
 }

@@ -61,6 +61,11 @@ mod rollback;
 mod root_key;
 mod runbooks;
 mod seal;
+mod secrets_sync {
+    mod access;
+    mod copies;
+    mod failures;
+}
 mod self_init;
 mod set_snapshots;
 mod setup;

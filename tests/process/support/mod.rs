@@ -46,6 +46,7 @@ pub mod roles;
 pub mod root_rotation;
 pub mod scripted_server;
 pub mod scripts;
+pub mod secrets_sync;
 pub mod small_disk;
 pub mod snapshots;
 pub mod switchover;

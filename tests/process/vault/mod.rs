@@ -26,5 +26,6 @@ mod postgres {
         mod openbao;
     }
 }
+mod secrets_sync;
 mod surface;
 mod walks;

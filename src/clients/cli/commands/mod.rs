@@ -37,6 +37,7 @@ mod shell;
 mod site;
 mod ssh;
 mod status;
+mod sync;
 mod token;
 mod transit;
 
@@ -104,6 +105,7 @@ pub const TABLES: &[&[Command]] = &[
     site::NODE_COMMANDS,
     ssh::COMMANDS,
     status::COMMANDS,
+    sync::COMMANDS,
     token::COMMANDS,
     transit::COMMANDS,
 ];

@@ -25,7 +25,7 @@ pub struct Acl {
     pub(super) templates: Vec<Arc<TemplatedRule>>,
     /// Templated rules whose values aren't valid in a path, by the text before the first placeholder. They may cover any path below it, and
     /// so limit what other rules allow there.
-    unresolved: Vec<(String, Rule)>,
+    pub(super) unresolved: Vec<(String, Rule)>,
     /// Rules with all paths in lower case. `None` if they are already. Built when it is first needed.
     ignoring_case: OnceLock<Option<Box<Acl>>>,
 }

@@ -11,6 +11,7 @@ mod capability;
 mod compiled;
 mod explain;
 mod factor;
+mod folder;
 mod layers;
 mod parameters;
 mod parse;

@@ -136,6 +136,7 @@ impl NodeContext {
         row_lock: &mut RowLockGuard,
     ) -> Result<Commit, WriteError> {
         let must_join = matches!(combining, Combining::MustJoin(_));
+        let _running = (!txn.is_read_only()).then(|| self.running_writes.enter());
         let write_ahead = self.record_changes(&mut txn)?;
         if txn.is_read_only() {
             return Ok(if must_join { Commit::Retry(Cause::CannotJoinGroup) } else { Commit::Done(self.store.positions()) });

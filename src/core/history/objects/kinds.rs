@@ -79,6 +79,7 @@ const CORE_ROWS: &[(&str, RowKind<CoreObject>)] = &[
     ("mount-epoch", Exempt(Derived)),
     ("quota/epoch", Exempt(Derived)),
     ("remount/", Exempt(Derived)),
+    ("sync/", Exempt(Replication)),
     ("retired/", Exempt(Derived)),
     ("seal-config", Exempt(InternalKey)),
     ("root-key", Exempt(InternalKey)),

@@ -29,6 +29,8 @@ use coffer_types::{Namespace, Secret, Timestamp};
 
 /// The fields in which an undo reports its writes. They are as readable as the path of any other write.
 static OBJECT_FIELDS: LazyLock<Vec<String>> = LazyLock::new(|| ["path", "name_path", "action"].map(str::to_owned).into());
+/// The field in which a task names the version of a secret.
+static TASK_FIELDS: LazyLock<Vec<String>> = LazyLock::new(|| vec!["version".to_owned()]);
 
 /// Details of a request, and which records were written.
 pub struct AuditTrail<'r> {
@@ -44,6 +46,7 @@ pub struct AuditTrail<'r> {
     policy_result: Option<Result<Vec<String>, ()>>,
     operation: Operation,
     is_logged: bool,
+    is_task: bool,
     route: Option<&'static Route>,
     /// Audit devices at the start of the request.
     initial_devices: audit::DeviceMap,
@@ -69,6 +72,7 @@ impl<'r> AuditTrail<'r> {
             policy_result: None,
             operation,
             is_logged: false,
+            is_task: false,
             route: None,
             initial_devices,
             cache: RecordCache::default(),
@@ -160,6 +164,7 @@ impl<'r> AuditTrail<'r> {
         self.namespace = mounted.mount.namespace.clone();
         self.mounted = Some(mounted);
         self.caller = Arc::new(caller);
+        self.is_task = true;
         self.log_request().await
     }
 
@@ -266,7 +271,7 @@ impl<'r> AuditTrail<'r> {
                 MountClass::Auth => "auth",
             },
             running_version: &version,
-            plain_request_keys: mounted.row.config.list("audit_non_hmac_request_keys"),
+            plain_request_keys: if self.is_task { &TASK_FIELDS } else { mounted.row.config.list("audit_non_hmac_request_keys") },
             plain_response_keys: if names_objects { &OBJECT_FIELDS } else { mounted.row.config.list("audit_non_hmac_response_keys") },
         });
         let namespaces = self.auditor.context.namespaces().unwrap_or_default();

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use super::audit_trail::AuditTrail;
 use super::context::RequestContext;
 use crate::audit::AuditTable;
-use crate::base::{ErrorStatus, NodeContext, RotationAuditor, prove_sync};
+use crate::base::{ErrorStatus, NodeContext, TaskAuditor, prove_sync};
 use crate::mounts::{MountTable, RuntimeSettings};
 use coffer_crypto::entropy::random_uuid;
 use coffer_sdk::root_rotation::Progress;
@@ -30,7 +30,7 @@ pub struct Auditor {
 prove_sync!(Auditor: context, mounts, audit, settings, error_status);
 
 #[async_trait]
-impl RotationAuditor for Auditor {
+impl TaskAuditor for Auditor {
     async fn audit_rotation(
         &self,
         mount_id: &str,
@@ -55,5 +55,21 @@ impl RotationAuditor for Auditor {
         };
         trail.record_task_outcome(error.as_deref()).await;
         outcome
+    }
+
+    async fn audit_transfer(&self, request: Request, transfer: BoxFuture<'_, Option<String>>) -> Result<(), EngineError> {
+        let unaudited = || EngineError::Unavailable("no audit device has accepted the record of this transfer: see sys/audit".to_owned());
+        let namespace = self.context.namespaces()?.of_path(request.path.as_str()).clone();
+        let system = match self.mounts.built_in_at(&namespace, "sys/") {
+            Some((system, _)) => system,
+            None => self.mounts.router()?.at(&namespace.id, "sys/").cloned().ok_or_else(unaudited)?,
+        };
+        let mut trail = AuditTrail::open(self, RequestContext::of_client(&request, self.context.now())).map_err(|_| unaudited())?;
+        trail
+            .record_task(system, Caller { display_name: "secrets-sync".to_owned(), ..Caller::default() })
+            .await
+            .map_err(|_| unaudited())?;
+        trail.record_task_outcome(transfer.await.as_deref()).await;
+        Ok(())
     }
 }

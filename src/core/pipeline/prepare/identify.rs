@@ -61,7 +61,7 @@ impl Preparer {
         Ok(IdentifiedRequest { ctx, routed, identity })
     }
 
-    /// Rejects requests of the secondary `id` other than shared writes.
+    /// Rejects requests of the secondary `id` that don't need the primary.
     fn check_forwarded(&self, id: &str, request: &Request, routed: &RoutedRequest<'_>) -> Result<(), RequestError> {
         if !self.context.store.role().is_primary() {
             return Err(RequestError::NoActive);
@@ -70,7 +70,7 @@ impl Preparer {
             check_filter(&filter, request, routed)?;
         }
         let is_shared = routed.scope() == Scope::Shared
-            && routed.route().is_none_or(|route| matches!(route.writes, WriteScope::Shared | WriteScope::Dynamic));
+            && routed.route().is_none_or(|route| route.needs_primary() || route.writes == WriteScope::Dynamic);
         if is_shared { Ok(()) } else { Err(RequestError::Denied) }
     }
 

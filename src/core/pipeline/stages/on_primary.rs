@@ -13,7 +13,7 @@ use crate::base::{RequestError, Response};
 use crate::pipeline::prepare::{AuthorizedRequest, RequestOrigin, requested_durability};
 use crate::set::PrimaryWriteRequest;
 use coffer_barrier::Txn;
-use coffer_sdk::{Body, EngineError, Reply, WriteScope};
+use coffer_sdk::{Body, EngineError, Reply};
 use coffer_state_machine::WalPositions;
 use coffer_types::Scope;
 
@@ -29,11 +29,11 @@ fn partly_done(failure: &str, error: &dyn Error) -> RequestError {
 }
 
 impl Stages {
-    /// Reports whether the primary must run the request: a shared write on a performance secondary.
+    /// Reports whether the primary must run a request of this performance secondary, such as a shared write.
     pub(super) fn must_run_on_primary(&self, request: &AuthorizedRequest<'_>) -> bool {
         self.context.store.role().is_secondary()
             && request.target.mounted.mount.scope == Scope::Shared
-            && request.target.route.writes == WriteScope::Shared
+            && request.target.route.needs_primary()
             && !starts_undo_job(request)
     }
 

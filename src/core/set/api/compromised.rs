@@ -7,11 +7,12 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
-use crate::base::keys;
+use crate::base::{keys, sync_keys};
 use crate::set::Replication;
 use crate::set::record::{Exposure, InvitationRecord, SecondaryRecord, is_valid_id, read_all};
 use crate::set::site::cannot;
 use coffer_barrier::Txn;
+use coffer_crypto::entropy::random_uuid;
 use coffer_sdk::{Call, EngineError, Reply};
 
 /// How long the response waits for the revocation of portable tokens.
@@ -89,6 +90,7 @@ impl Replication {
         self.revoke_shared_key(txn)?;
         txn.put_json(keys::exposed_keys(), &exposure);
         txn.put_json(keys::exposed_tokens(), &true);
+        txn.put_json(sync_keys::exposure(), &random_uuid(self.ctx.entropy.as_ref()));
         txn.mark_critical();
         tracing::warn!(site = id, "a site was reported as compromised");
         Ok(())

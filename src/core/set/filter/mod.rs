@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use crate::base::{NodeContext, history_keys, identity_keys, keys, portable};
+use crate::base::{NodeContext, history_keys, identity_keys, keys, portable, sync_keys};
 use crate::mounts::{MountTable, MountTombstone, full_path};
 use crate::set::record::{FilterVersion, PathsFilter, StoredFilter};
 use crate::set::site::LocalSite;
@@ -26,6 +26,8 @@ use coffer_types::{NamespaceId, Scope};
 enum RowOwner<'p> {
     /// The root namespace: always replicated.
     Root,
+    /// Secrets sync, which has the credentials of all destinations: never replicated.
+    SecretsSync,
     /// The mount with this id.
     Mount(&'p str),
     /// The namespace with this id.
@@ -38,6 +40,9 @@ impl<'p> RowOwner<'p> {
     /// Returns the owner of the row at `path`, unless it describes a mount.
     fn of(path: &'p str) -> Self {
         let below = |prefix: &str| path.strip_prefix(prefix);
+        if path.starts_with(sync_keys::OWN) {
+            return Self::SecretsSync;
+        }
         if let Some(id) = below(&keys::mount_tombstones(Scope::Shared).path) {
             return Self::Mount(id);
         }
@@ -142,6 +147,7 @@ impl SecondaryFilter {
     fn selects_owner(&self, owner: RowOwner<'_>) -> Option<bool> {
         match owner {
             RowOwner::Root => Some(true),
+            RowOwner::SecretsSync => Some(false),
             RowOwner::NamespaceAt(namespace) => Some(self.filter.selects_namespace(&format!("{namespace}/"))),
             RowOwner::Mount(id) => self.known_or(id, || Some(self.filter.selects_mount(&self.mount_path(id)?))),
             RowOwner::Namespace(id) => self.known_or(id.as_str(), || Some(self.filter.selects_namespace(&self.namespace_path(&id)?))),

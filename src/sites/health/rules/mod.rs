@@ -4,6 +4,7 @@ mod backups;
 mod checklist;
 mod intent;
 mod nodes;
+mod secrets_sync;
 mod sites;
 
 use std::cmp::Reverse;
@@ -23,6 +24,7 @@ pub(crate) fn findings(set: &Set) -> Vec<Finding> {
     nodes::check(set, &mut findings);
     intent::check(set, &mut findings);
     backups::check(set, &mut findings);
+    secrets_sync::check(set, &mut findings);
     checklist::check(set, &mut findings);
     findings.0.sort_by_key(|(kind, finding)| (Reverse(finding.severity), *kind));
     findings.0.into_iter().map(|(_, finding)| finding).collect()

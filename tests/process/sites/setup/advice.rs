@@ -7,6 +7,9 @@ use crate::support::TIMEOUT;
 use crate::support::advice::{KEY, advice, advice_within, commands, ends};
 use crate::support::machines::{CREATE, EXEC, NEW_SET};
 use crate::support::manual::page_blocks;
+use crate::support::move_out::Api;
+use crate::support::secrets_sync::{Line, accept, enable_kv, put};
+use coffer_testkit::cluster::Cluster;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -308,4 +311,32 @@ mod alone {
         }
         ends(&operator);
     }
+}
+
+#[test]
+fn the_advice_for_secrets_sync_works() {
+    let (operator, folder) = (Operator::new(1), tempfile::tempdir().unwrap());
+    let shop = Cluster::start(folder.path(), "shop", 1);
+    let (shop, line) = (Api::of(&shop), Line::to(shop.nodes[0].port));
+    enable_kv(shop);
+    operator.run(&format!(
+        "coffer {CREATE} {NEW_SET} -key-shares=1 eu $m0; coffer secrets enable -path=tills kv-v2; coffer kv put tills/a v=1
+        echo '{}' | coffer sync add shop tills/ - addresses={} max_delay=1s",
+        accept(shop, folder.path(), ""),
+        line.server.url
+    ));
+
+    line.block(Some(""));
+    operator.run("coffer kv put tills/a v=2");
+    let check = commands(&advice(&operator, "secrets_sync_behind", "503")).remove(0);
+    line.block(None);
+    operator.run(&check);
+    ends(&operator);
+
+    put(shop, "b", "foreign");
+    operator.run("coffer kv put tills/b v=1");
+    let check = commands(&advice(&operator, "secrets_sync_refused", "delete it there")).remove(0);
+    shop.call("DELETE", "secret/metadata/b", "");
+    operator.run(&check);
+    ends(&operator);
 }

@@ -27,7 +27,9 @@ use super::walk::Layout;
 use super::{PLAIN, plain_name, v1, v1_upgrade};
 use coffer_sdk::Handler::SyncHandler;
 use coffer_sdk::Operation::{Delete, List, Patch, Read, Update};
-use coffer_sdk::{Body, Call, Endpoint, Engine, EngineError, Field, FieldData, FieldType, Fields, Reply, Storage, WriteScope};
+use coffer_sdk::{
+    Body, Call, CurrentSecret, Endpoint, Engine, EngineError, Field, FieldData, FieldType, Fields, Reply, Storage, WriteScope,
+};
 use coffer_types::{Secret, Timestamp, Ttl};
 
 #[derive(Default)]
@@ -38,6 +40,18 @@ pub(super) struct KvV2 {
 impl Engine for KvV2 {
     fn upgrade(&self, storage: &mut Storage<'_>, now: Timestamp) {
         v1_upgrade::upgrade(storage, now);
+    }
+
+    fn current_secret(&self, path: &str, now: Timestamp, storage: &mut Storage<'_>) -> Result<Option<CurrentSecret>, EngineError> {
+        let Some(record) = self.newest.load(storage, path)? else { return Ok(None) };
+        let Some((number, version)) = record.version(0).filter(|(_, version)| version.is_readable(now)) else { return Ok(None) };
+        let json = storage.get(&value_name(path, &record, number))?;
+        Ok(json.map(|json| CurrentSecret {
+            version: number,
+            json,
+            custom_metadata: record.custom_metadata.clone().unwrap_or_default(),
+            expires: version.deletion_ms.map(Timestamp),
+        }))
     }
 }
 

@@ -1,0 +1,223 @@
+//! Decides what a transfer does to a copy. Pure.
+//!
+//! The *marker* in a copy's custom metadata lists the hops that have led to it. The last hop owns the copy.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::error::{Failure, TransferError};
+use coffer_sdk::CurrentSecret;
+use coffer_types::Timestamp;
+
+const MARKER: &str = "coffer-sync";
+/// The destination computes the expiry of a copy from a duration, with its own clock.
+const EXPIRY_TOLERANCE_SECS: u64 = 60;
+
+/// The sender of a copy.
+pub struct Hop<'h> {
+    /// Accessor of the source's mount.
+    pub accessor: &'h str,
+    /// Name of the destination at the source.
+    pub destination: &'h str,
+    /// Generation of the source's primary: a fencing token.
+    pub generation: u64,
+}
+
+/// The mount that receives the copies.
+#[derive(Clone, Copy)]
+pub struct Target<'t> {
+    pub accessor: &'t str,
+    /// Whether secrets of other owners are taken over.
+    pub overwrites: bool,
+}
+
+/// The state that a copy should have.
+pub enum Wanted {
+    Secret(CurrentSecret),
+    /// No data. The metadata stays, so that the version keeps growing.
+    Deleted,
+    /// No trace, because its association is removed.
+    Removed,
+}
+
+/// The metadata of a copy, as the destination returns it.
+#[derive(Deserialize)]
+pub struct CopyMetadata {
+    current_version: u64,
+    custom_metadata: Option<BTreeMap<String, String>>,
+    max_versions: u64,
+    cas_required: bool,
+    delete_version_after: String,
+    versions: BTreeMap<u64, CopyVersion>,
+}
+
+#[derive(Deserialize)]
+struct CopyVersion {
+    deletion_time: String,
+    destroyed: bool,
+}
+
+/// The calls of a transfer. `metadata` is written first, if it differs.
+pub enum Change<'s> {
+    Write { metadata: Option<Value>, secret: &'s CurrentSecret, cas: u64 },
+    Destroy { metadata: Option<Value>, versions: Vec<u64> },
+    Remove,
+}
+
+impl Hop<'_> {
+    /// Returns the generation in `marker`, if this sender owns the copy.
+    fn generation_in(&self, marker: &str) -> Option<u64> {
+        let (owner, generation) = marker.rsplit(',').next()?.rsplit_once('/')?;
+        (owner.split_once('/')? == (self.accessor, self.destination)).then(|| generation.parse().ok())?
+    }
+
+    fn appended_to(&self, marker: Option<&String>) -> String {
+        let Self { accessor, destination, generation } = self;
+        let earlier = marker.map(|marker| format!("{marker},")).unwrap_or_default();
+        format!("{earlier}{accessor}/{destination}/{generation}")
+    }
+}
+
+impl CopyMetadata {
+    fn marker(&self) -> Option<&String> {
+        self.custom_metadata.as_ref()?.get(MARKER)
+    }
+
+    fn has_expiry(&self, expires: Option<Timestamp>) -> bool {
+        let Some(expires) = expires else { return self.delete_version_after == "0s" };
+        let deleted = self.versions.get(&self.current_version).and_then(|version| Timestamp::parse_rfc3339(&version.deletion_time));
+        deleted.is_some_and(|deleted| deleted.secs().abs_diff(expires.secs()) <= EXPIRY_TOLERANCE_SECS)
+    }
+}
+
+/// Returns `None` if the copy is as it should be.
+pub fn plan<'s>(
+    target: Target<'_>,
+    hop: &Hop<'_>,
+    copy: Option<&CopyMetadata>,
+    wanted: &'s Wanted,
+    now: Timestamp,
+) -> Result<Option<Change<'s>>, TransferError> {
+    let generation = copy.and_then(CopyMetadata::marker).and_then(|marker| hop.generation_in(marker));
+    if generation > Some(hop.generation) {
+        let text = "a later primary has written the copies. If that set is gone, use a destination with another name and overwrite=true";
+        return Err(Failure::denied(text).into());
+    }
+    let own_copy = copy.filter(|_| generation.is_some());
+    // A secret doesn't return to a mount that it has passed.
+    let is_from_target = |secret: &CurrentSecret| {
+        secret.custom_metadata.get(MARKER).is_some_and(|marker| marker.split(',').any(|hop| hop.split('/').next() == Some(target.accessor)))
+    };
+    match wanted {
+        Wanted::Removed => Ok(own_copy.map(|_| Change::Remove)),
+        Wanted::Secret(_) if target.accessor == hop.accessor => {
+            Err(TransferError::Refused("the target is the mount of the secret".to_owned()))
+        }
+        Wanted::Secret(secret) if !is_from_target(secret) => {
+            if copy.is_some() && own_copy.is_none() && !target.overwrites {
+                return Err(TransferError::Refused(
+                    "the name has another owner at the destination: delete it there, or set overwrite".to_owned(),
+                ));
+            }
+            Ok(Some(write(hop, copy, secret, now)))
+        }
+        Wanted::Secret(_) | Wanted::Deleted => Ok(own_copy.and_then(|copy| destroy(hop, copy, generation == Some(hop.generation)))),
+    }
+}
+
+fn write<'s>(hop: &Hop<'_>, copy: Option<&CopyMetadata>, secret: &'s CurrentSecret, now: Timestamp) -> Change<'s> {
+    let mut custom_metadata = secret.custom_metadata.clone();
+    custom_metadata.insert(MARKER.to_owned(), hop.appended_to(secret.custom_metadata.get(MARKER)));
+    let is_settled = copy.is_some_and(|copy| {
+        copy.custom_metadata.as_ref() == Some(&custom_metadata)
+            && copy.max_versions == 1
+            && copy.cas_required
+            && copy.has_expiry(secret.expires)
+    });
+    Change::Write {
+        metadata: (!is_settled).then(|| metadata_of(&custom_metadata, secret, now)),
+        secret,
+        cas: copy.map_or(0, |copy| copy.current_version),
+    }
+}
+
+fn metadata_of(custom_metadata: &BTreeMap<String, String>, secret: &CurrentSecret, now: Timestamp) -> Value {
+    let lifetime = secret.expires.map_or(0, |expires| expires.since(now).as_secs() + 1);
+    json!({ "custom_metadata": custom_metadata, "max_versions": 1, "cas_required": true, "delete_version_after": format!("{lifetime}s") })
+}
+
+fn destroy<'s>(hop: &Hop<'_>, copy: &CopyMetadata, has_generation: bool) -> Option<Change<'s>> {
+    let versions = Vec::from_iter(copy.versions.iter().filter(|(_, version)| !version.destroyed).map(|(number, _)| *number));
+    let metadata = (!has_generation).then(|| json!({ "custom_metadata": { MARKER: hop.appended_to(None) } }));
+    (metadata.is_some() || !versions.is_empty()).then_some(Change::Destroy { metadata, versions })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use coffer_types::Secret;
+
+    fn secret(marker: &str) -> Wanted {
+        let custom_metadata = BTreeMap::from_iter((!marker.is_empty()).then(|| (MARKER.to_owned(), marker.to_owned())));
+        Wanted::Secret(CurrentSecret { version: 1, json: Secret::new(b"{}".to_vec()), custom_metadata, expires: None })
+    }
+
+    /// `marker` is that of the copy, if there is one.
+    #[track_caller]
+    fn check(marker: Option<&str>, wanted: &Wanted, overwrites: bool, expected: &str) {
+        let copy = marker.map(|marker| {
+            let metadata = json!({
+                "current_version": 7, "custom_metadata": { MARKER: marker }, "max_versions": 1, "cas_required": true,
+                "delete_version_after": "0s",
+                "versions": { "6": { "deletion_time": "", "destroyed": true }, "7": { "deletion_time": "", "destroyed": false } },
+            });
+            serde_json::from_value::<CopyMetadata>(metadata).unwrap()
+        });
+        let hop = Hop { accessor: "kv_hq", destination: "shop", generation: 2 };
+        let marker = |metadata: Option<Value>| metadata.map_or("-".into(), |metadata| metadata["custom_metadata"][MARKER].clone());
+        let described = match plan(Target { accessor: "kv_shop", overwrites }, &hop, copy.as_ref(), wanted, Timestamp(0)) {
+            Ok(None) => "nothing".to_owned(),
+            Ok(Some(Change::Write { metadata, cas, .. })) => format!("write {cas} {}", marker(metadata)),
+            Ok(Some(Change::Destroy { metadata, versions })) => format!("destroy {versions:?} {}", marker(metadata)),
+            Ok(Some(Change::Remove)) => "remove".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        assert!(described.replace('"', "").starts_with(expected), "{described}");
+    }
+
+    #[test]
+    fn an_own_copy_follows_its_secret() {
+        check(None, &secret(""), false, "write 0 kv_hq/shop/2");
+        check(Some("kv_hq/shop/2"), &secret(""), false, "write 7 -");
+        check(Some("kv_hq/shop/1"), &secret(""), false, "write 7 kv_hq/shop/2");
+        check(Some("kv_hq/shop/2"), &Wanted::Deleted, false, "destroy [7] -");
+        check(Some("kv_hq/shop/1"), &Wanted::Deleted, false, "destroy [7] kv_hq/shop/2");
+        check(Some("kv_hq/shop/2"), &Wanted::Removed, false, "remove");
+        check(None, &Wanted::Deleted, false, "nothing");
+    }
+
+    #[test]
+    fn a_secret_of_another_owner_is_only_overwritten_on_request_and_never_deleted() {
+        for marker in ["", "kv_hq/ship/2", "kv_other/shop/2", "kv_hq/shop/2,kv_other/shop/2"] {
+            check(Some(marker), &secret(""), false, "the name has another owner");
+            check(Some(marker), &secret(""), true, "write 7 kv_hq/shop/2");
+            check(Some(marker), &Wanted::Deleted, true, "nothing");
+            check(Some(marker), &Wanted::Removed, true, "nothing");
+        }
+    }
+
+    #[test]
+    fn a_replaced_primary_changes_nothing() {
+        for wanted in [secret(""), Wanted::Deleted, Wanted::Removed] {
+            check(Some("kv_hq/shop/3"), &wanted, true, "a later primary");
+        }
+    }
+
+    #[test]
+    fn a_copy_is_passed_on_but_never_back() {
+        check(None, &secret("kv_top/hq/1"), false, "write 0 kv_top/hq/1,kv_hq/shop/2");
+        check(Some(""), &secret("kv_shop/top/1,kv_top/hq/1"), true, "nothing");
+    }
+}
