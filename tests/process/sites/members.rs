@@ -36,7 +36,7 @@ fn a_node_joins_is_removed_and_joins_again_without_its_data() {
 
     // If a leader rejects the request, the error contains the address and the response.
     check(&third, &["operator", "raft", "join", &url(&third)], 2, "returned status 503: Vault is sealed");
-    check(&third, &["operator", "raft", "join", "http://127.0.0.1:1"], 2, "http://127.0.0.1:1: io: Connection refused");
+    check(&third, &["operator", "raft", "join", "http://127.0.0.1:1"], 2, "http://127.0.0.1:1: Connection refused");
     check(&third, &["operator", "raft", "join", &format!("https://127.0.0.1:{}", active.port)], 2, "responds with plain HTTP");
     // A join through any node succeeds, and joining again changes nothing.
     check(&third, &["operator", "raft", "join", &url(standby)], 0, "true");
