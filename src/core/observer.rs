@@ -100,7 +100,7 @@ mod tests {
     use crate::mounts::{Cors, MountConfig, MountEntry};
     use crate::node::seal::rotate::rotate;
     use crate::set::promotions::PromotionRecord;
-    use crate::sync::{Destination, SecretId};
+    use crate::sync::{Destination, SecretId, Settings};
     use crate::testing::TestCore;
     use coffer_barrier::Txn;
     use coffer_sdk::{Endpoint, Engine, EngineKind, FieldData, MountClass, Operation, open};
@@ -151,10 +151,9 @@ mod tests {
             id: n.to_string(),
             namespace_id: NamespaceId::ROOT,
             namespace_path: String::new(),
-            kind: "vault".to_owned(),
             name: n.to_string(),
-            settings: Default::default(),
-            check_interval: Ttl(60),
+            settings: Settings::of("vault").unwrap(),
+            check_interval: None,
             max_delay: Ttl(60),
             exposure: Some("theft".to_owned()),
             ending: None,

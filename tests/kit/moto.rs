@@ -33,6 +33,12 @@ impl Moto {
         request.header("content-type", content_type).send(body)?.body_mut().read_to_string()
     }
 
+    /// Returns the Python that has moto, and so boto3.
+    pub fn python() -> Command {
+        let [program] = require_programs("moto", ["moto_server"]);
+        Command::new(Some(program.with_file_name("python3")).filter(|python| python.exists()).unwrap_or_else(|| "python3".into()))
+    }
+
     /// Accepts the next `count` requests without verifying them.
     pub fn skip_verification(&self, count: u32) {
         ureq::post(format!("http://{}/moto-api/reset-auth", self.address))

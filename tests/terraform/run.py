@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from lifecycle import NO_RESOURCE, STEPS, UNDO_COMMAND, Fault, Lifecycle
-from services import SERVER, STAND_IN, TOKEN, Services, call
+from services import MOTO, SERVER, STAND_IN, TOKEN, Services, call
 from stand_in import HOSTS, StandIn
 
 HERE = Path(__file__).resolve().parent
@@ -25,6 +25,7 @@ SERVICES = {
     "consul": (Services.start_consul, "consul"),
     "databases": (Services.start_redis, "redis-server"),
     "ldap": (Services.start_slapd, "slapd"),
+    "secrets_sync": (Services.start_moto, "moto_server"),
 }
 NAMESPACE = "team"
 
@@ -130,6 +131,7 @@ def prepare(folder: Path, groups: list[str], plugins: Path) -> dict[str, str]:
         "HTTPS_PROXY": f"http://127.0.0.1:{STAND_IN}",
         "NO_PROXY": "127.0.0.1",
         "SSL_CERT_FILE": str(folder / "ca.pem"),
+        "AWS_ENDPOINT_URL_SECRETS_MANAGER": f"http://127.0.0.1:{MOTO}",
         "AWS_EC2_METADATA_DISABLED": "true",
         "AWS_EC2_METADATA_SERVICE_ENDPOINT": f"http://{no_metadata}",
         "AZURE_POD_IDENTITY_AUTHORITY_HOST": f"http://{no_metadata}",
@@ -142,13 +144,14 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("groups", nargs="*", metavar="GROUP", help=f"{', '.join(GROUPS)}; default: all")
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--vault", action="store_true", help="run against Vault instead of Coffer, without Enterprise features")
-    mode.add_argument("--namespace", action="store_true", help="run inside a namespace, without the groups root and enterprise")
+    mode.add_argument("--namespace", action="store_true", help="run inside a namespace, without the groups root, enterprise and secrets_sync")
     mode.add_argument("--replace", action="store_true", help="replace all but mounts and namespaces, instead of destroying them")
     parser.add_argument("--keep", type=Path, metavar="FOLDER", help="new folder that retains the state and the logs")
     parser.add_argument("--coffer", required=True, help=argparse.SUPPRESS)
     parser.add_argument("--plugins", required=True, type=Path, help=argparse.SUPPRESS)
     arguments = parser.parse_intermixed_args()
-    excluded = ["enterprise", "root_credentials"] if arguments.vault else ["root", "enterprise"] if arguments.namespace else []
+    is_limited = arguments.vault or arguments.namespace
+    excluded = ["enterprise", "secrets_sync", "root_credentials" if arguments.vault else "root"] if is_limited else []
     available = [group for group in GROUPS if group not in excluded]
     if invalid := set(arguments.groups) - set(available):
         parser.error(f"cannot run {', '.join(sorted(invalid))}; use: {', '.join(available)}")
@@ -161,7 +164,7 @@ def parse_arguments() -> argparse.Namespace:
 
 def main() -> int:
     arguments = parse_arguments()
-    needed = [SERVICES[group] for group in arguments.groups if group in SERVICES]
+    needed = dict.fromkeys(SERVICES[group] for group in arguments.groups if group in SERVICES)
     server = "vault" if arguments.vault else arguments.coffer
     programs = ("terraform", "openssl", "ssh-keygen", server, *(program for _, program in needed))
     if missing := [program for program in programs if not shutil.which(program)]:

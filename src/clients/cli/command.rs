@@ -93,7 +93,7 @@ pub const GROUPS: &[Group] = &[
     Group { name: "replication", summary: "Show replication between clusters" },
     Group { name: "secrets", summary: "Interact with secrets engines" },
     Group { name: "site", summary: "Add, protect and remove the sites of a set" },
-    Group { name: "sync", summary: "Keep copies of secrets in other clusters" },
+    Group { name: "sync", summary: "Keep copies of secrets in other clusters, AWS and Kubernetes" },
     Group { name: "token", summary: "Interact with tokens" },
     Group { name: "transit", summary: "Import keys into the transit engine" },
 ];

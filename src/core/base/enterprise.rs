@@ -26,7 +26,7 @@ const ENDPOINTS: &[(&str, &str, &str)] = &[
     ("pki", "scep", "SCEP"),
 ];
 
-const DESTINATION_TYPES: &[&str] = &["aws-sm", "azure-kv", "gcp-sm", "gh", "vercel-project"];
+const DESTINATION_TYPES: &[&str] = &["azure-kv", "gcp-sm", "gh", "vercel-project"];
 const MOUNT_TYPES: &[&str] = &["keymgmt", "kmip", "saml", "scep", "spiffe", "transform"];
 
 /// Explains why a mount of `mount_type` has no endpoint at `path`.

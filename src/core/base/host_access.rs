@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::NodeContext;
+use coffer_sdk::Host;
 use coffer_sdk::external::credentials::ServerIdentity;
 use coffer_sdk::external::{AllowedNetworks, Connector};
 use coffer_types::text::glob;
@@ -55,6 +56,10 @@ impl HostAccess {
         self.identity.clone().filter(|_| includes(&self.identity_namespaces, namespace)).ok_or_else(|| refusal.to_owned())
     }
 
+    pub(crate) fn host_for(&self, namespace: &Namespace) -> Host {
+        Host::new(includes(&self.identity_namespaces, namespace))
+    }
+
     /// A namespace without a rule has those of the nearest one above it, because a tenant can create namespaces.
     fn networks_for(&self, namespace: &Namespace) -> AllowedNetworks {
         for (end, _) in namespace.path.rmatch_indices('/') {
@@ -78,6 +83,12 @@ impl NodeContext {
     /// Returns the connector for servers that are configured in `namespace`.
     pub(crate) fn connector_for(&self, namespace: &Namespace) -> Arc<dyn Connector> {
         self.connector.within(self.host_access.networks_for(namespace)).unwrap_or_else(|| self.connector.clone())
+    }
+
+    /// As [`Self::connector_for`], for those of its servers that are also in `networks`.
+    pub(crate) fn connector_within(&self, namespace: &Namespace, networks: AllowedNetworks) -> Arc<dyn Connector> {
+        let both = AllowedNetworks::Both([self.host_access.networks_for(namespace), networks].into());
+        self.connector.within(both).unwrap_or_else(|| self.connector.clone())
     }
 }
 

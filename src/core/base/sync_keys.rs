@@ -78,6 +78,22 @@ pub fn refusal(destination_id: &str, secret: &str) -> RowKey {
 pub fn refusals(destination_id: &str) -> KeyPrefix {
     rows(&format!("refusal/{destination_id}/"))
 }
+/// The names of the copies of a secret, at a destination that has no paths.
+pub fn copy(destination_id: &str, secret: &str) -> RowKey {
+    row_of(&copies(destination_id), secret)
+}
+/// The names of all copies at a destination, by secret.
+pub fn copies(destination_id: &str) -> KeyPrefix {
+    rows(&format!("copy/{destination_id}/"))
+}
+/// The secret whose copy has a name. The name is hashed, because it may contain a field of the secret.
+pub fn name(destination_id: &str, name: &str) -> RowKey {
+    RowKey::shared(format!("{}{}", names(destination_id).path, blake3::hash(name.as_bytes())))
+}
+/// The names that are taken at a destination.
+pub fn names(destination_id: &str) -> KeyPrefix {
+    rows(&format!("name/{destination_id}/"))
+}
 /// Exists from a change of a secret until all its destinations have that change. Holds the time of the change.
 pub fn mark(secret: &str) -> RowKey {
     row_of(&marks(), secret)

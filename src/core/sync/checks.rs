@@ -7,8 +7,9 @@ use futures::StreamExt as _;
 use futures::stream::iter;
 use tokio::time::{Instant, sleep};
 
+use super::connection::Session;
+use super::error::Failure;
 use super::queue::Task;
-use super::remote_kv::Failure;
 use super::rows::{Association, CheckBasis, CheckRecord, Ending, MountState, SecretId};
 use super::transfer::Cause;
 use super::worker::{CHECKED_AT_ONCE_MAX, Worker};
@@ -49,7 +50,7 @@ impl Worker {
 
     pub(super) async fn run_check(&self, task: Task) -> (Task, Option<Timestamp>) {
         let (record, _) = self.retry(|| self.check_if_due(&task.secret)).await;
-        let next = record.as_ref().map(|record| Timestamp(record.checked_ms).plus(self.destination.check_interval));
+        let next = record.as_ref().and_then(|record| self.next_check(record));
         let checks = &mut self.state.lock().checks;
         match record {
             Some(record) => checks.insert(task.secret.clone(), record),
@@ -58,10 +59,16 @@ impl Worker {
         (task, next)
     }
 
+    fn next_check(&self, record: &CheckRecord) -> Option<Timestamp> {
+        Some(Timestamp(record.checked_ms).plus(self.destination.check_interval?))
+    }
+
     /// Returns the last check; `None` if the association is gone.
     async fn check_if_due(&self, secret: &SecretId) -> Result<Option<CheckRecord>, Failure> {
         let Some(Examined { association, basis, record }) = self.examined(&mut self.source.begin()?, secret)? else { return Ok(None) };
-        if record.basis == Some(basis) && self.now() < Timestamp(record.checked_ms).plus(self.destination.check_interval) {
+        let had_rival = self.source.has_rival();
+        let has_lost_rival = record.had_rival && !had_rival;
+        if record.basis == Some(basis) && !has_lost_rival && self.next_check(&record).is_none_or(|next| self.now() < next) {
             return Ok(Some(record));
         }
         let (ctx, id) = (&self.source.ctx, &self.destination.id);
@@ -76,8 +83,10 @@ impl Worker {
             barrier.await.map_err(EngineError::from)?;
         }
         let changed = if secret.is_folder() { self.check_folder(secret).await? } else { self.check_secrets(vec![secret.clone()]).await? };
-        let is_repair = record.basis.is_some_and(|former| former.mount == basis.mount && former.generation == basis.generation);
-        let record = CheckRecord { basis: Some(basis), checked_ms: self.now().0, repaired: if is_repair { changed } else { 0 } };
+        let is_repair = self.destination.settings.can_read_copies()
+            && !record.had_rival
+            && record.basis.is_some_and(|former| former.mount == basis.mount && former.generation == basis.generation);
+        let record = CheckRecord { basis: Some(basis), had_rival, checked_ms: self.now().0, repaired: if is_repair { changed } else { 0 } };
         let is_removed = association.is_removing && self.refusal_in(secret).is_none();
         let written = ctx.write(|txn| {
             let association_key = sync_keys::association(id, secret.as_str());
@@ -126,11 +135,15 @@ impl Worker {
         Ok(changed)
     }
 
-    /// Returns the names in a folder of the destination.
+    /// Returns the secrets and folders in `folder` that may have copies.
     async fn list(&self, folder: SecretId) -> Vec<SecretId> {
         let (_slot, folder) = (self.check_slots.acquire().await, &folder);
-        let (names, _) = self.retry(|| self.call(folder, move |session| async move { session.list(folder.path()).await })).await;
-        names.into_iter().flatten().map(|name| SecretId::new(folder.mount_id(), &[folder.path(), &name].concat())).collect()
+        let list = move |session| async move {
+            let Session::RemoteKv(session) = session else { return Ok(self.named_secrets_in(folder)?) };
+            let names = session.list(folder.path()).await?;
+            Ok(names.iter().map(|name| SecretId::new(folder.mount_id(), &[folder.path(), name].concat())).collect())
+        };
+        self.retry(|| self.call(folder, list)).await.0.unwrap_or_default()
     }
 
     /// Returns the number of copies that have differed without a pending change.
@@ -186,7 +199,9 @@ impl Worker {
 
     async fn delete_rows(&self) -> Result<(), EngineError> {
         let (id, mut keys) = (&self.destination.id, Vec::new());
-        for rows in [sync_keys::associations(id), sync_keys::checks(id), sync_keys::refusals(id)] {
+        for rows in
+            [sync_keys::associations(id), sync_keys::checks(id), sync_keys::refusals(id), sync_keys::copies(id), sync_keys::names(id)]
+        {
             keys.extend(all_paths(&self.source.begin()?, &rows)?);
         }
         // The destination goes last, so that a successor continues.

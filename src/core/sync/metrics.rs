@@ -24,7 +24,7 @@ pub(super) struct Gauges(String);
 
 impl Gauges {
     pub fn of(destination: &Destination) -> Self {
-        Self(format!("{}{}/{}", destination.namespace_path, destination.kind, destination.name))
+        Self(format!("{}{}/{}", destination.namespace_path, destination.kind(), destination.name))
     }
 
     fn all(&self) -> [Gauge; 6] {

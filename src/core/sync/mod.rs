@@ -7,12 +7,17 @@
 //! Not here: the API (`api::sync`), row keys (`base::sync_keys`).
 
 mod checks;
+mod connection;
+mod error;
 mod index;
+mod marker;
 mod metrics;
+mod named;
 mod queue;
-pub mod remote_kv;
+mod remote_kv;
 mod rows;
 mod sender;
+mod settings;
 mod source;
 mod status;
 mod transfer;
@@ -23,7 +28,11 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
+pub use connection::Connection;
+pub use named::{AWS_FIELDS, KUBERNETES_FIELDS};
+pub use remote_kv::FIELDS as VAULT_FIELDS;
 pub use rows::{Association, Config, Destination, Ending, SecretId};
+pub use settings::{KINDS, Settings};
 pub use source::is_syncable;
 pub use status::{AssociationStatus, SyncStatus};
 

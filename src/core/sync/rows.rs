@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::remote_kv::VaultSettings;
+use super::named::Naming;
+use super::settings::Settings;
 use crate::base::sync_keys;
 use crate::mounts::all_paths;
 use coffer_barrier::{BarrierError, Txn};
@@ -86,10 +87,9 @@ pub struct Destination {
     pub namespace_id: NamespaceId,
     /// Selects the allowed networks, also after the namespace is deleted.
     pub namespace_path: String,
-    pub kind: String,
     pub name: String,
-    pub settings: VaultSettings,
-    pub check_interval: Ttl,
+    pub settings: Settings,
+    pub check_interval: Option<Ttl>,
     pub max_delay: Ttl,
     /// The [`sync_keys::exposure`] after which the credentials were written.
     pub exposure: Option<String>,
@@ -103,8 +103,12 @@ impl Destination {
         all_paths(txn, rows)?.iter().filter_map(|key| txn.get_json(key).transpose()).collect()
     }
 
+    pub fn kind(&self) -> &'static str {
+        self.settings.kind()
+    }
+
     pub fn key(&self) -> RowKey {
-        sync_keys::destination(&self.namespace_id, &self.kind, &self.name)
+        sync_keys::destination(&self.namespace_id, self.kind(), &self.name)
     }
 
     pub fn namespace(&self) -> Namespace {
@@ -113,7 +117,7 @@ impl Destination {
 
     /// Returns the complete API path.
     pub fn api_path(&self) -> String {
-        format!("{}sys/sync/destinations/{}/{}", self.namespace_path, self.kind, self.name)
+        format!("{}sys/sync/destinations/{}/{}", self.namespace_path, self.kind(), self.name)
     }
 
     /// Reports whether a stolen site has had the credentials, or may have created the destination.
@@ -140,6 +144,8 @@ pub struct Association {
     pub accessor: String,
     /// The path of the mount in its namespace when the association was written. It names a mount that has since been disabled.
     pub mount_path: String,
+    /// That of the destination when the association was written.
+    pub naming: Option<Naming>,
     pub updated_ms: u64,
     /// Whether the copies are being removed, after which the association is deleted.
     pub is_removing: bool,
@@ -169,6 +175,8 @@ pub(super) struct CheckBasis {
 pub(super) struct CheckRecord {
     /// `None` until the first check is complete.
     pub basis: Option<CheckBasis>,
+    /// Whether a replaced primary could still send. The check is due again once it can't.
+    pub had_rival: bool,
     pub checked_ms: u64,
     /// Number of copies that have differed.
     pub repaired: u64,

@@ -209,6 +209,9 @@ pub(super) async fn run(source: &Source, sender: &Mutex<Sender>) {
         loop {
             sleep(SWEEP_INTERVAL).await;
             sender.lock().workers.values().for_each(|running| running.gauges.set(&running.worker.status(), source.ctx.now()));
+            if !source.has_rival() {
+                sender.lock().workers.values().for_each(|running| running.worker.examine_after_rival());
+            }
             let finished = sender.lock().finished_marks();
             if let Err(error) = delete_marks(source, &finished).await {
                 tracing::debug!(%error, "failed to delete the marks of sent secrets, retrying");

@@ -37,6 +37,11 @@ impl Source {
         !self.ctx.permits(Action::SyncSecrets, Scope::Shared).is_err_and(|refusal| refusal.is_of_role())
     }
 
+    /// Reports whether a replaced primary may still send.
+    pub fn has_rival(&self) -> bool {
+        self.ctx.sites().is_ok_and(|sites| sites.has_unfenced_primary())
+    }
+
     /// Checks that this node may call destinations now.
     pub fn permit(&self) -> Result<(), EngineError> {
         self.ctx.permits(Action::SyncSecrets, Scope::Shared).map_err(|refusal| EngineError::Unavailable(refusal.to_string()))?;

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::SecretsSync;
 use super::checks::Examined;
-use super::remote_kv::{Failure, FailureKind};
+use super::error::{Failure, FailureKind};
 use super::rows::{Destination, MountState, SecretId};
 use super::worker::{DestinationStatus, Worker};
 use coffer_health::SyncFault;
@@ -84,8 +84,8 @@ impl Worker {
             (.., Some(expires)) => (true, format!("its token expires at {}", expires.rfc3339())),
             _ => return None,
         };
-        let Destination { namespace_path, name, .. } = &self.destination;
-        Some(SyncFault { namespace: namespace_path.clone(), name: name.clone(), is_refusal, reason })
+        let Destination { namespace_path, name, settings, .. } = &self.destination;
+        Some(SyncFault { namespace: namespace_path.clone(), kind: settings.kind().to_owned(), name: name.clone(), is_refusal, reason })
     }
 }
 

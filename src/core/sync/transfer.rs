@@ -1,18 +1,20 @@
-//! Brings the copy of one secret up to date.
+//! What the transfers to all types of destinations share. A transfer brings the copies of one secret up to date.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
 use tokio::time::timeout;
 
+use super::connection::Session;
+use super::error::{Failure, TransferError};
+use super::marker::Hop;
+use super::named::Naming;
 use super::queue::Task;
-use super::remote_kv::{Change, Failure, Hop, Session, TransferError, Wanted, plan};
 use super::rows::{Ending, MountState, SecretId};
 use super::worker::{REPEAT_AFTER, Worker};
 use crate::base::sync_keys;
 use coffer_crypto::entropy::random_uuid;
-use coffer_sdk::{EngineError, FieldData, Operation, Request};
+use coffer_sdk::{CurrentSecret, EngineError, FieldData, Operation, Request};
 use coffer_types::{ApiPath, RequestId, Scope, Timestamp, object};
 
 /// With more refusals, the destination itself is at fault, and nothing passes it.
@@ -30,13 +32,41 @@ pub(super) enum Cause {
     Check,
 }
 
+/// The state that a copy should have.
+pub enum Wanted {
+    Secret(CurrentSecret),
+    /// No data, until the secret is written again.
+    Deleted,
+    /// No trace, because its association is removed.
+    Removed,
+}
+
+/// What a transfer must achieve.
+pub(super) struct Goal {
+    /// Accessor of the secret's mount.
+    pub accessor: String,
+    pub wanted: Wanted,
+    /// That of the newest association.
+    pub naming: Option<Naming>,
+}
+
+impl Goal {
+    pub fn secret(&self) -> Option<&CurrentSecret> {
+        if let Wanted::Secret(secret) = &self.wanted { Some(secret) } else { None }
+    }
+
+    pub fn expires(&self) -> Option<Timestamp> {
+        self.secret()?.expires
+    }
+}
+
 /// The result of a transfer.
 #[derive(Default)]
 pub(super) struct Delivery {
     pub has_changed_copy: bool,
     /// Time at which the secret is deleted without a write.
     pub expires: Option<Timestamp>,
-    /// Set if an attempt has had an unknown outcome.
+    /// Set if an earlier call may still arrive.
     pub repeat_at: Option<Timestamp>,
 }
 
@@ -60,11 +90,16 @@ impl Worker {
     pub(super) async fn deliver(&self, secret: &SecretId, cause: Cause) -> Delivery {
         let attempt = || async move {
             let _lock = self.lock_copy(secret).await;
-            let delivery = self.call(secret, |session| async move { self.transfer(&session, secret, cause).await });
+            let delivery = self.call(secret, |session| async move {
+                match session {
+                    Session::RemoteKv(session) => self.transfer_to_kv(&session, secret, cause).await,
+                    Session::Named(session) => self.transfer_by_name(&session, secret, cause).await,
+                }
+            });
             delivery.await.map(Option::unwrap_or_default)
         };
         let (delivery, has_failed) = self.retry(attempt).await;
-        Delivery { repeat_at: has_failed.then(|| self.now().plus(REPEAT_AFTER)), ..delivery }
+        Delivery { repeat_at: has_failed.then(|| self.now().plus(REPEAT_AFTER)).or(delivery.repeat_at), ..delivery }
     }
 
     async fn lock_copy<'w>(&'w self, secret: &'w SecretId) -> CopyLock<'w> {
@@ -81,7 +116,7 @@ impl Worker {
     pub(super) async fn call<T, F: Future<Output = Result<T, TransferError>>>(
         &self,
         secret: &SecretId,
-        calls: impl Fn(Arc<Session>) -> F,
+        calls: impl Fn(Session) -> F,
     ) -> Result<Option<T>, Failure> {
         let mut was_forbidden = false;
         for _ in 0..RESTARTS_MAX {
@@ -143,56 +178,55 @@ impl Worker {
         Ok(())
     }
 
-    /// The order of the steps keeps a late or replaced sender from overwriting a newer value: the version of the copy is older than the
-    /// secret that is read after it, and is the condition of the write.
-    async fn transfer(&self, session: &Session, secret: &SecretId, cause: Cause) -> Result<Delivery, TransferError> {
-        let copy = session.read_metadata(secret.path()).await?;
-        self.source.ctx.raft.read_barrier().await.map_err(|error| EngineError::Unavailable(error.to_string()))?;
-        let Some((accessor, wanted)) = self.wanted(secret)? else { return Ok(Delivery::default()) };
-        let expires = if let Wanted::Secret(current) = &wanted { current.expires } else { None };
-        let hop = Hop { accessor: &accessor, destination: &self.destination.name, generation: self.generation };
-        let change = match plan(session.target(), &hop, copy.as_ref(), &wanted, self.now())? {
-            Some(Change::Write { secret: current, metadata: None, .. })
-                if cause == Cause::Check && session.has_data(secret.path(), current).await? =>
-            {
-                None
-            }
-            change => change,
-        };
-        if let Some(change) = &change {
-            self.source.ctx.confirm_task(Scope::Shared, false).await?;
-            self.source.permit()?;
-            self.apply_audited(session, secret, &accessor, change).await?;
-        }
-        Ok(Delivery { has_changed_copy: change.is_some(), expires, repeat_at: None })
-    }
-
-    /// Returns the accessor of the secret's mount, and the state that the copy should have. `None` if the copy can't be identified.
-    fn wanted(&self, secret: &SecretId) -> Result<Option<(String, Wanted)>, EngineError> {
+    /// Returns the state that the copies of `secret` should have. `None` if they can't be identified.
+    pub(super) fn goal(&self, secret: &SecretId) -> Result<Option<Goal>, EngineError> {
         let (source, destination, mut txn) = (&self.source, &self.destination, self.source.begin()?);
         let mut associations = Vec::new();
         for (_, association) in source.index.associations_of(secret)?.iter().filter(|(id, _)| *id == destination.id) {
             associations.extend(destination.association(&mut txn, association)?);
         }
+        let newest = associations.into_iter().max_by_key(|association| (!association.is_removing, association.updated_ms));
         let is_kept = destination.ending != Some(Ending::Purge)
-            && associations.iter().any(|association| !association.is_removing)
+            && newest.as_ref().is_some_and(|association| !association.is_removing)
             && source.mount_state(destination, secret.mount_id())? != MountState::Gone;
         let wanted = if is_kept { source.read(destination, secret)?.map_or(Wanted::Deleted, Wanted::Secret) } else { Wanted::Removed };
         let of_mount = source.mounted(destination, secret.mount_id())?.map(|mounted| mounted.mount.accessor.clone());
-        Ok(associations.pop().map(|association| association.accessor).or(of_mount).map(|accessor| (accessor, wanted)))
+        let (accessor, naming) = newest.map(|association| (association.accessor, association.naming)).unzip();
+        Ok(accessor.or(of_mount).map(|accessor| Goal { accessor, wanted, naming: naming.flatten() }))
     }
 
-    async fn apply_audited(&self, session: &Session, secret: &SecretId, accessor: &str, change: &Change<'_>) -> Result<(), TransferError> {
-        let path = format!("{}/copies/{accessor}/{}", self.destination.api_path(), secret.path());
+    /// As [`Self::goal`], with every write that was acknowledged before this call.
+    ///
+    /// A transfer calls this after it has read the copy, whose version is the condition of its write. So a late or replaced sender can't
+    /// overwrite a newer value.
+    pub(super) async fn current_goal(&self, secret: &SecretId) -> Result<Option<Goal>, EngineError> {
+        self.source.ctx.raft.read_barrier().await.map_err(|error| EngineError::Unavailable(error.to_string()))?;
+        self.goal(secret)
+    }
+
+    pub(super) fn hop<'h>(&'h self, goal: &'h Goal) -> Hop<'h> {
+        Hop { accessor: &goal.accessor, destination: &self.destination.name, generation: self.generation }
+    }
+
+    /// Runs the `calls` that change copies, if this node may still send, and audits them.
+    pub(super) async fn change_copies(
+        &self,
+        secret: &SecretId,
+        goal: &Goal,
+        calls: impl Future<Output = Result<(), TransferError>> + Send,
+    ) -> Result<(), TransferError> {
+        self.source.ctx.confirm_task(Scope::Shared, false).await?;
+        self.source.permit()?;
+        let path = format!("{}/copies/{}/{}", self.destination.api_path(), goal.accessor, secret.path());
         let path = ApiPath::parse(&path).map_err(|error| TransferError::Refused(format!("the transfer can't be audited: {error}")))?;
         let mut request = Request::internal(RequestId::new(random_uuid(self.source.ctx.entropy.as_ref())), path);
-        match change {
-            Change::Write { secret, .. } => request.data = FieldData(object(json!({ "version": secret.version }))),
-            Change::Destroy { .. } | Change::Remove => request.operation = Operation::Delete,
+        match goal.secret() {
+            Some(secret) => request.data = FieldData(object(json!({ "version": secret.version }))),
+            None => request.operation = Operation::Delete,
         }
         let mut result = Ok(());
         let transfer = async {
-            result = session.apply(secret.path(), change).await;
+            result = calls.await;
             result.as_ref().err().map(ToString::to_string)
         };
         self.source.ctx.auditor()?.audit_transfer(request, Box::pin(transfer)).await?;

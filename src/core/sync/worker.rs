@@ -12,8 +12,9 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{sleep, sleep_until};
 
+use super::connection::{Connection, Session};
+use super::error::Failure;
 use super::queue::{Queue, Task};
-use super::remote_kv::{Connection, Failure, Session};
 use super::rows::{CheckRecord, Destination, Ending, SecretId};
 use super::source::Source;
 use crate::base::sync_keys;
@@ -54,6 +55,8 @@ pub(super) struct WorkerState {
     pub failure: Option<Failure>,
     /// Number of copies that checks have compared since the start.
     pub checked_secrets: u64,
+    /// Time until which a call of a predecessor, or one with an unknown outcome, may arrive.
+    pub unsettled_until: Option<Timestamp>,
     retrying: usize,
     last_contact: Option<Timestamp>,
     credential_expires: Option<Timestamp>,
@@ -104,7 +107,7 @@ pub(super) struct Worker {
 
 impl Worker {
     pub fn new(source: Arc<Source>, destination: Destination, txn: &mut Txn) -> Result<Self, EngineError> {
-        let mut state = WorkerState::default();
+        let mut state = WorkerState { unsettled_until: Some(source.ctx.now().plus(REPEAT_AFTER)), ..WorkerState::default() };
         for secret in SecretId::all_in(txn, &sync_keys::refusals(&destination.id))? {
             let reason = txn.get_json(&sync_keys::refusal(&destination.id, secret.as_str()))?;
             state.refusals.extend(reason.map(|reason| (secret, reason)));
@@ -116,7 +119,7 @@ impl Worker {
         state.last_contact = state.last_check();
         let is_paused = destination.is_exposed(txn)?;
         state.failure = is_paused.then(|| Failure::denied("paused, because a site was stolen: write new credentials after the rekey"));
-        let connection = Connection::new(destination.settings.clone(), source.ctx.connector_for(&destination.namespace()));
+        let connection = Connection::new(&source.ctx, &destination);
         Ok(Self {
             destination_revision: txn.revision(&destination.key())?.map_or(0, |revision| revision.0),
             generation: txn.reader().role().generation().0,
@@ -158,6 +161,12 @@ impl Worker {
         Ok(())
     }
 
+    /// Queues the associations whose copies a replaced primary may have changed since their last check.
+    pub fn examine_after_rival(&self) {
+        let due = Vec::from_iter(self.state.lock().checks.iter().filter(|(_, check)| check.had_rival).map(|(secret, _)| secret.clone()));
+        self.examine(due);
+    }
+
     /// Runs until the destination is deleted.
     pub async fn run(self: Arc<Self>) {
         let changes = self.drain(&self.changes, |task| self.send_change(task));
@@ -189,14 +198,14 @@ impl Worker {
     /// A configured token can't be replaced by a login, so it is renewed also while nothing is sent.
     async fn keep_token_valid(&self) {
         while self.destination.settings.has_token()
-            && let Some(renew_at) = self.session().await.renew_at
+            && let Some(renew_at) = self.session().await.renew_at()
         {
             sleep_until(renew_at).await;
         }
     }
 
     /// Waits until this node may call the destination, and is logged in there.
-    pub async fn session(&self) -> Arc<Session> {
+    pub async fn session(&self) -> Session {
         let (mut connection, mut backoff) = (self.connection.lock().await, RETRY_BACKOFF);
         loop {
             if self.source.permit().is_err() {
@@ -209,7 +218,7 @@ impl Worker {
             match connection.open(self.now()).await {
                 Ok(session) => {
                     let mut state = self.state.lock();
-                    (state.last_contact, state.credential_expires) = (Some(self.now()), session.expires);
+                    (state.last_contact, state.credential_expires) = (Some(self.now()), session.expires());
                     state.failure = state.failure.take().filter(|_| state.retrying > 0);
                     return session;
                 }
@@ -232,6 +241,7 @@ impl Worker {
                 Ok(value) => return (value, false),
                 Err(failure) => {
                     self.state.lock().retrying += usize::from(!std::mem::replace(&mut has_failed, true));
+                    self.state.lock().unsettled_until = Some(self.now().plus(REPEAT_AFTER));
                     self.back_off(&mut backoff, failure).await;
                 }
             }

@@ -71,10 +71,10 @@ pub async fn resolve(host: &str, networks: &AllowedNetworks, limit: Duration) ->
 
 /// Checks a host that a proxy will resolve. Only a list needs a lookup: behind a proxy, a machine may have no DNS for other networks.
 pub(crate) async fn check_for_proxy(host: &str, networks: &AllowedNetworks, limit: Duration) -> Result<(), DialError> {
-    let addresses = match (host.parse(), networks) {
-        (Ok(address), _) => vec![address],
-        (Err(_), AllowedNetworks::Only(_)) => resolve(host, &AllowedNetworks::All, limit).await?,
-        (Err(_), AllowedNetworks::All | AllowedNetworks::Remote) => Vec::new(),
+    let addresses = match host.parse() {
+        Ok(address) => vec![address],
+        Err(_) if networks.is_list() => resolve(host, &AllowedNetworks::All, limit).await?,
+        Err(_) => Vec::new(),
     };
     let forbidden = addresses.into_iter().find(|address| !networks.contains(*address));
     forbidden.map_or(Ok(()), |address| Err(DialError::Forbidden { host: host.to_owned(), address }))

@@ -15,6 +15,10 @@ pub enum AllowedNetworks {
     Remote,
     /// The addresses in these networks.
     Only(Arc<[Cidr]>),
+    /// The addresses of the internet: no private ones, and none with a special purpose.
+    Public,
+    /// The addresses that both rules allow.
+    Both(Arc<[AllowedNetworks; 2]>),
 }
 
 impl AllowedNetworks {
@@ -24,7 +28,32 @@ impl AllowedNetworks {
             Self::All => true,
             Self::Remote => !is_of_machine(address.to_canonical()),
             Self::Only(networks) => networks.iter().any(|network| network.contains(address)),
+            Self::Public => !is_of_machine(address.to_canonical()) && is_public(address.to_canonical()),
+            Self::Both(rules) => rules.iter().all(|rule| rule.contains(address)),
         }
+    }
+
+    /// Reports whether the rule names its networks.
+    pub(crate) fn is_list(&self) -> bool {
+        match self {
+            Self::All | Self::Remote | Self::Public => false,
+            Self::Only(_) => true,
+            Self::Both(rules) => rules.iter().any(Self::is_list),
+        }
+    }
+}
+
+/// Follows the registries of special-purpose addresses (RFC 6890).
+fn is_public(address: IpAddr) -> bool {
+    match address {
+        IpAddr::V4(address) => {
+            let is_special = matches!(address.octets(), [100, 64..128, ..] | [192, 0, 0, _] | [198, 18 | 19, ..] | [224..=255, ..]);
+            !(is_special || address.is_private() || address.is_documentation())
+        }
+        IpAddr::V6(address) => match address.segments() {
+            [0x2001, 0..0x200 | 0xdb8, ..] | [0x2002, ..] | [0x3fff, 0..0x1000, ..] => false,
+            [first, ..] => (0x2000..0x4000).contains(&first),
+        },
     }
 }
 
@@ -65,5 +94,15 @@ mod tests {
         check(&networks, "10.1.2.3 ::ffff:10.1.2.3 127.0.0.2", true);
         check(&networks, "10.2.0.1 127.0.0.1 2001:db8::1", false);
         check(&AllowedNetworks::Only(Arc::default()), "10.1.2.3", false);
+    }
+
+    #[test]
+    fn a_second_rule_only_narrows_the_first() {
+        check(&AllowedNetworks::Public, "10.0.0.1 100.64.0.1 192.0.2.1 224.0.0.1 127.0.0.1 ::ffff:10.0.0.1 fd00::1 2001:db8::1", false);
+        check(&AllowedNetworks::Public, "100.128.0.1 223.0.0.1 2600::1", true);
+        let listed = AllowedNetworks::Only(["127.0.0.1", "10.0.0.1"].map(|network| network.parse().unwrap()).into());
+        let both = AllowedNetworks::Both([AllowedNetworks::Remote, listed].into());
+        check(&both, "10.0.0.1", true);
+        check(&both, "127.0.0.1 10.0.0.2", false);
     }
 }

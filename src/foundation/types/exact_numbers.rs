@@ -43,6 +43,13 @@ impl ExactNumbers {
         Some(Self(Box::new(self.0.get(field)?.as_object()?.clone())))
     }
 
+    /// Serializes the `value` of the field `name` with these numbers.
+    pub fn render_field(&self, name: &str, value: &Value) -> String {
+        let mut json = String::new();
+        write(value, self.0.get(name).unwrap_or(&Value::Null), &mut json);
+        json
+    }
+
     /// Serializes `object` with these numbers.
     ///
     /// # Errors

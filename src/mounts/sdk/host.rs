@@ -19,6 +19,11 @@ pub struct Host {
 
 #[allow(clippy::missing_errors_doc, reason = "the same for all methods: the namespace has no permission, or the file is unreadable")]
 impl Host {
+    /// For the core, which knows the permission of a namespace.
+    pub fn new(is_permitted: bool) -> Self {
+        Self { is_permitted }
+    }
+
     /// Permits the root namespace, and those that may use the server's identity.
     pub fn of(mount: &Mount) -> Self {
         let has_identity = mount.identity.0.as_ref().is_some_and(|provider| provider.server_identity().is_ok());
@@ -44,6 +49,16 @@ impl Host {
     /// Reports whether the operator demands AWS's endpoints with FIPS 140 validation, for all namespaces. An invalid value does.
     pub(crate) fn demands_fips() -> bool {
         env::var(USE_FIPS).is_ok_and(|value| !value.is_empty() && parse_lenient_bool(&value) != Some(false))
+    }
+
+    /// Returns the operator's URL for a service of AWS, such as `STS`, for all namespaces. Empty if there is none.
+    pub fn aws_endpoint(service: &str) -> String {
+        env::var(format!("AWS_ENDPOINT_URL_{service}")).unwrap_or_default()
+    }
+
+    /// Returns the operator's region of AWS, for all namespaces.
+    pub fn aws_region() -> Option<String> {
+        env::var("AWS_REGION").ok().filter(|region| !region.is_empty())
     }
 
     /// Reads the token of the pod's service account, which Kubernetes rotates.

@@ -209,6 +209,8 @@ pub struct Work {
 pub struct SyncFault {
     /// The path of its namespace; empty for root.
     pub namespace: String,
+    /// Its type.
+    pub kind: String,
     /// Its name.
     pub name: String,
     /// Whether it refuses a login or a secret, instead of being late.

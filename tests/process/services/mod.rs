@@ -23,6 +23,9 @@ mod haproxy {
         }
     }
 }
+mod kubernetes {
+    mod secrets_sync;
+}
 mod moto {
     mod agent_clouds {
         mod aws;
@@ -33,6 +36,7 @@ mod moto {
     mod crossings;
     mod managed_keys;
     mod mount_identity;
+    mod secrets_sync;
 }
 mod mount {
     mod advice;

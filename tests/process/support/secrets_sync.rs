@@ -217,3 +217,75 @@ fn check_edits(folder: &Path, hq: Api<'_>, shop: Api<'_>) {
     assert!(!hq.get("sys/health/report").to_string().contains("secrets_sync_refused"));
     assert_eq!(value_at(shop, "hq/tills/foreign").as_deref(), Some("foreign"));
 }
+
+/// Runs the life of the folder `secret/app/` at a destination without paths. `name_of` is its default template, and `value_of` reads the
+/// field `v` of a copy.
+pub fn check_named_destination(
+    folder: &Path,
+    cluster: &mut Cluster,
+    (kind, fields): (&str, &Value),
+    name_of: impl Fn(&str) -> String,
+    value_of: impl Fn(&str) -> Option<String>,
+) {
+    let (root, destination) = (cluster.root.clone(), format!("sys/sync/destinations/{kind}/out"));
+    let hq = Api { port: cluster.nodes[0].port, token: &root };
+    let wait = |name: &str, expected: Option<&str>| {
+        wait_until(&format!("{name} is {expected:?}"), TIMEOUT, || value_of(name).as_deref() == expected)
+    };
+    let (a, b) = (name_of("app/a"), name_of("app/b"));
+    hq.fill(r#"sys/config/history {"retention":"1h"}"#);
+    put(hq, "app/a", "first");
+    std::fs::write(folder.join("out.json"), fields.to_string()).unwrap();
+    coffer(hq, folder, &format!("sync add -type={kind} out secret/app/ @out.json"), 0);
+    assert_eq!(value_of(&a).as_deref(), Some("first"));
+    assert!(hq.get(&destination)["connection_details"].to_string().contains("*****"));
+
+    put(hq, "app/a", "second");
+    wait(&a, Some("second"));
+    hq.call("DELETE", "secret/data/app/a", "");
+    wait(&a, None);
+    hq.put("secret/undelete/app/a", json!({ "versions": [2] }));
+    wait(&a, Some("second"));
+    hq.fill(r#"secret/metadata/app/brief {"delete_version_after":"4s"}"#);
+    put(hq, "app/brief", "brief");
+    [Some("brief"), None].into_iter().for_each(|value| wait(&name_of("app/brief"), value));
+    let before = SystemClock.now().rfc3339();
+    hq.call("DELETE", "sys/mounts/secret", "");
+    wait(&a, None);
+    coffer(hq, folder, &format!("undo -force -from={before} -path=secret"), 0);
+    wait(&a, Some("second"));
+
+    // The changes outlive a crash.
+    hq.put("sys/sync/config", json!({ "disabled": true }));
+    put(hq, "app/b", "first");
+    hq.call("DELETE", "secret/metadata/app/a", "");
+    let keys = cluster.keys.clone();
+    cluster.nodes[0].kill();
+    cluster.restart(0, &keys);
+    wait_until("the node is active", TIMEOUT, || hq.text("DELETE", "sys/sync/config", "").is_some_and(|(status, _)| status == 204));
+    wait(&b, Some("first"));
+    wait(&a, None);
+
+    let renamed = hq.put(&destination, json!({ "secret_name_template": "vault-{{ .SecretBaseName | lowercase }}" }));
+    assert!(renamed["warnings"].to_string().contains("until it is set again") && value_of("vault-b").is_none());
+    assert_eq!(associate(hq, &destination, "app/")["sync_status"], "SYNCED");
+    assert_eq!([&b, "vault-b"].map(&value_of), [None, Some("first".to_owned())]);
+    put(hq, "other/B", "other");
+    let (status, text) =
+        hq.text("POST", &format!("{destination}/associations/set"), r#"{"mount":"secret","secret_name":"other/B"}"#).unwrap();
+    assert!(status == 400 && text.contains("another copy has the same name"), "{text}");
+    put(hq, "app/B", "other");
+    assert!(coffer(hq, folder, "sync check out", 2).contains("secret/app/B: another copy has the same name"));
+    assert_eq!(value_of("vault-b").as_deref(), Some("first"));
+
+    assert_eq!(hq.text("DELETE", &destination, "").unwrap().0, 400);
+    coffer(hq, folder, "sync remove out", 0);
+    assert_eq!((value_of("vault-b"), hq.status(&destination)), (None, 404));
+}
+
+/// Checks that `path` rejects `body` with `status` and the `expected` text.
+#[track_caller]
+pub fn check_error(api: Api<'_>, path: &str, body: Value, status: u16, expected: &str) {
+    let response = api.text("POST", path, &body.to_string()).unwrap();
+    assert!(response.0 == status && response.1.contains(expected), "{path} {body}: {response:?}");
+}

@@ -167,6 +167,7 @@ fn each_operation_and_field_of_vault_is_implemented_or_refused() {
 const OF_OTHER_EDITIONS: &[&str] = &[
     "/auth/jwt/oidc/poll",
     "/pki/",
+    "/sys/activation-flags/",
     "/sys/managed-keys/",
     "/sys/replication/dr/secondary/generate-operation-token/",
     "/sys/replication/merkle-check",
@@ -177,6 +178,8 @@ const OF_OTHER_EDITIONS: &[&str] = &[
     "/sys/storage/raft/bootstrap/",
     "/sys/storage/raft/configuration",
     "/sys/storage/raft/join",
+    "/sys/sync/config",
+    "/sys/sync/destinations/{}/{}/associations/",
 ];
 /// Writes without declared fields: their body is a snapshot or a message of another site, or they only return a hint.
 const WITHOUT_FIELDS: &[&str] = &[
@@ -189,6 +192,7 @@ const WITHOUT_FIELDS: &[&str] = &[
     "/sys/storage/raft/snapshot-load",
     "/sys/storage/raft/snapshot-verify",
     "/sys/storage/raft/snapshot/hold",
+    "/sys/sync/destinations/{}/{}",
 ];
 
 #[test]

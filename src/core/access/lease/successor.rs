@@ -187,6 +187,9 @@ mod tests {
         fn clock_skew(&self) -> std::time::Duration {
             std::time::Duration::ZERO
         }
+        fn has_unfenced_primary(&self) -> bool {
+            false
+        }
         fn has_other_sites(&self) -> bool {
             false
         }

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
 
-use super::{SyncApi, check_not_deleted, require, wait_until};
+use super::{SyncApi, check_not_deleted, find, require, wait_until};
 use crate::base::sync_keys;
 use crate::sync::{Association, AssociationStatus, Destination, SecretId, SyncStatus, is_syncable};
 use coffer_barrier::Txn;
-use coffer_sdk::{Call, EngineError, Reply};
-use coffer_types::{ApiPath, Timestamp};
+use coffer_sdk::{Body, Call, EngineError, Reply};
+use coffer_types::{ApiPath, Timestamp, object};
 
 /// Maximum number of associations of a destination. Each response lists them all; a folder counts as one.
 const ASSOCIATIONS_MAX: usize = 10_000;
@@ -32,9 +32,17 @@ impl SyncApi {
                 "sub_key": "",
             });
             add_status(&mut entry, self.sync.association_status(destination, &secret)?);
-            secrets.insert(format!("{}/{}", association.accessor, secret.path()), entry);
+            let (id, copies) =
+                (format!("{}/{}", association.accessor, secret.path()), self.sync.copies(destination, &secret, &association)?);
+            if copies.is_empty() {
+                secrets.insert(id.clone(), entry.clone());
+            }
+            for (key, name) in copies {
+                (entry["sub_key"], entry["external_name"]) = (key.as_deref().unwrap_or_default().into(), name.into());
+                secrets.insert(key.map_or_else(|| id.clone(), |key| format!("{id}/{key}")), entry.clone());
+            }
         }
-        Ok(Reply::json(json!({ "store_name": destination.name, "store_type": destination.kind, "associated_secrets": secrets })))
+        Ok(Reply::json(json!({ "store_name": destination.name, "store_type": destination.kind(), "associated_secrets": secrets })))
     }
 
     async fn wait_for(&self, destination: &Destination, secret: SecretId, association: Association) -> Result<Reply, EngineError> {
@@ -60,7 +68,9 @@ fn named(call: &Call<'_>) -> Result<(String, String), EngineError> {
 }
 
 pub(super) fn read(api: &SyncApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-    api.associations_reply(&require(call, txn)?, None)
+    // Terraform's provider crashes on a 404 without data.
+    let missing = || Ok(Body::Missing(Some(object(json!({ "associated_secrets": {} })))).into());
+    find(call, txn)?.map_or_else(missing, |destination| api.associations_reply(&destination, None))
 }
 
 pub(super) async fn set(api: &SyncApi, call: &Call<'_>) -> Result<Reply, EngineError> {
@@ -71,10 +81,19 @@ pub(super) async fn set(api: &SyncApi, call: &Call<'_>) -> Result<Reply, EngineE
     let Some(mounted) = mounted.filter(|mounted| is_syncable(mounted)) else {
         return Err(EngineError::Invalid(format!("{mount_path:?} is no KV mount of version 2, or is local")));
     };
-    let association = Association { accessor: mounted.mount.accessor.clone(), mount_path, updated_ms: call.now.0, is_removing: false };
     let written = api.context.write(|txn| {
         let destination = require(call, txn)?;
         check_not_deleted(&destination)?;
+        let association = Association {
+            accessor: mounted.mount.accessor.clone(),
+            mount_path: mount_path.clone(),
+            naming: destination.settings.naming(),
+            updated_ms: call.now.0,
+            is_removing: false,
+        };
+        if !secret.is_folder() {
+            api.sync.check_names(&destination, &secret, &association)?;
+        }
         let key = sync_keys::association(&destination.id, secret.as_str());
         if !txn.exists(&key)? {
             if !secret.is_folder() && !api.sync.exists(&destination, &secret)? {
@@ -87,9 +106,10 @@ pub(super) async fn set(api: &SyncApi, call: &Call<'_>) -> Result<Reply, EngineE
         txn.put_json(key, &association);
         txn.put_json(sync_keys::epoch(&destination.id), &true);
         txn.mark_critical();
-        Ok(destination)
+        Ok((destination, association))
     });
-    api.wait_for(&written.await?, secret, association).await
+    let (destination, association) = written.await?;
+    api.wait_for(&destination, secret, association).await
 }
 
 pub(super) async fn remove(api: &SyncApi, call: &Call<'_>) -> Result<Reply, EngineError> {
@@ -121,7 +141,7 @@ pub(super) fn list(api: &SyncApi, call: &Call<'_>, txn: &mut Txn) -> Result<Repl
     for destination in Destination::all_in(txn, &sync_keys::destinations_in(&call.mount.namespace.id))? {
         for (secret, association) in destination.associations(txn)? {
             let path = api.mount_path(&secret, &association)? + secret.path();
-            destinations.entry(path).or_default().insert(format!("{}/{}", destination.kind, destination.name));
+            destinations.entry(path).or_default().insert(format!("{}/{}", destination.kind(), destination.name));
         }
     }
     if destinations.is_empty() {
@@ -152,9 +172,9 @@ fn destinations_of(api: &SyncApi, call: &Call<'_>, txn: &mut Txn, path: &str) ->
     let mut entries = Map::new();
     for destination in Destination::all_in(txn, &sync_keys::destinations_in(namespace))? {
         let Some((_, secret)) = associations.iter().rfind(|(id, _)| *id == destination.id) else { continue };
-        let mut entry = json!({ "type": destination.kind, "name": destination.name });
+        let mut entry = json!({ "type": destination.kind(), "name": destination.name });
         add_status(&mut entry, api.sync.association_status(&destination, secret)?);
-        entries.insert(format!("{}/{}", destination.kind, destination.name), entry);
+        entries.insert(format!("{}/{}", destination.kind(), destination.name), entry);
     }
     Ok(Reply::json(json!({ "associated_destinations": entries })))
 }

@@ -4,15 +4,14 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 
-use super::{SyncApi, check_not_deleted, find, kind_of, require, wait_until};
+use super::{SyncApi, check_not_deleted, find, kind_of, require, settings_of, wait_until};
 use crate::base::{keys, sync_keys};
-use crate::sync::remote_kv::{Connection, VaultSettings};
-use crate::sync::{Destination, Ending};
+use crate::sync::{Connection, Destination, Ending};
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_uuid;
 use coffer_sdk::{Call, EngineError, Operation, Reply};
 use coffer_types::text::is_name;
-use coffer_types::{Scope, Ttl};
+use coffer_types::{Scope, Ttl, object};
 
 /// Maximum number of destinations in a namespace.
 const DESTINATIONS_MAX: usize = 1000;
@@ -26,8 +25,8 @@ pub(super) fn list(_: &SyncApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply,
     let kind = call.path.trim_end_matches('/').ne("sync/destinations").then(|| kind_of(call)).transpose()?;
     let mut names = BTreeMap::<_, Vec<_>>::new();
     for destination in Destination::all_in(txn, &sync_keys::destinations_in(&call.mount.namespace.id))? {
-        if kind.is_none_or(|kind| kind == destination.kind) {
-            names.entry(destination.kind).or_default().push(destination.name);
+        if kind.is_none_or(|kind| kind == destination.kind()) {
+            names.entry(destination.kind()).or_default().push(destination.name);
         }
     }
     if names.is_empty() {
@@ -42,11 +41,15 @@ pub(super) fn read(api: &SyncApi, call: &Call<'_>, txn: &mut Txn) -> Result<Repl
 }
 
 fn reply_of(api: &SyncApi, destination: &Destination) -> Result<Reply, EngineError> {
+    let mut options = destination.settings.options();
+    options.extend(object(
+        json!({ "check_interval": destination.check_interval.unwrap_or_default().0, "max_delay": destination.max_delay.0 }),
+    ));
     Ok(Reply::json(json!({
         "name": destination.name,
-        "type": destination.kind,
+        "type": destination.kind(),
         "connection_details": destination.settings.to_response_data(),
-        "options": { "check_interval": destination.check_interval.0, "max_delay": destination.max_delay.0 },
+        "options": options,
         "status": api.sync.destination_status(destination)?,
     })))
 }
@@ -55,8 +58,7 @@ pub(super) async fn write(api: &SyncApi, call: &Call<'_>) -> Result<Reply, Engin
     let (proposed, _) = updated(api, call, &mut api.begin()?)?;
     if call.data().flag("verify_connection")?.unwrap_or(false) {
         api.context.permit_external_change(Scope::Shared).await?;
-        let mut connection = Connection::new(proposed.settings, api.context.connector_for(&call.mount.namespace));
-        connection.open(call.now).await.map_err(|failure| EngineError::Invalid(failure.text))?;
+        Connection::new(&api.context, &proposed).open(call.now).await.map_err(|failure| EngineError::Invalid(failure.text))?;
     }
     api.context.require_upgraded().await?;
     let written = api.context.write(|txn| {
@@ -78,14 +80,17 @@ fn updated(api: &SyncApi, call: &Call<'_>, txn: &mut Txn) -> Result<(Destination
     let (data, mut warnings) = (call.data(), Vec::new());
     let mut destination = Destination {
         settings: existing.settings.updated(data)?,
-        check_interval: data.ttl("check_interval")?.unwrap_or(existing.check_interval),
+        check_interval: data.ttl("check_interval")?.or(existing.check_interval).filter(|interval| *interval != Ttl::ZERO),
         max_delay: data.ttl("max_delay")?.unwrap_or(existing.max_delay),
         ..existing.clone()
     };
-    if destination.check_interval < CHECK_INTERVAL_MIN || destination.max_delay == Ttl::ZERO {
+    if destination.check_interval.is_some_and(|interval| interval < CHECK_INTERVAL_MIN) || destination.max_delay == Ttl::ZERO {
         return Err(EngineError::Invalid(format!("check_interval must be at least {}s, and max_delay 1s", CHECK_INTERVAL_MIN.0)));
     }
-    if !destination.settings.has_folder_of(&existing.settings) {
+    if let Some(naming) = destination.settings.naming() {
+        naming.check(&api.context, &destination).map_err(EngineError::Invalid)?;
+    }
+    if !destination.settings.has_place_of(&existing.settings) {
         check_not_deleted(&existing)?;
     }
     if destination.settings != existing.settings {
@@ -94,11 +99,15 @@ fn updated(api: &SyncApi, call: &Call<'_>, txn: &mut Txn) -> Result<(Destination
         for (secret, association) in &associations {
             api.check_readable(call, &api.mount_path(secret, association)?, secret)?;
         }
-        if !associations.is_empty() && !destination.settings.has_folder_of(&existing.settings) {
-            warnings.push("The copies in the former folder stay, and are no longer updated.");
+        if !associations.is_empty() && !destination.settings.has_place_of(&existing.settings) {
+            warnings.push("The copies in the former place stay, and are no longer updated.");
+        }
+        if associations.iter().any(|(_, association)| association.naming != destination.settings.naming()) {
+            warnings.push("The copies of an association keep their names until it is set again.");
         }
     }
-    if destination.settings.has_other_credentials_than(&existing.settings) {
+    // A destination without a credential has lost none, and any write confirms it.
+    if destination.settings.credential().is_none_or(|credential| Some(credential) != existing.settings.credential()) {
         // The thief can read all rows until the rekey.
         if txn.exists(&keys::exposed_keys())? {
             return Err(EngineError::invalid("a stolen site has the root key: write credentials after the rekey"));
@@ -119,14 +128,14 @@ fn create(call: &Call<'_>, txn: &Txn) -> Result<Destination, EngineError> {
     if txn.stored_paths(&sync_keys::destinations_in(&namespace.id), None, DESTINATIONS_MAX)?.len() == DESTINATIONS_MAX {
         return Err(EngineError::Invalid(format!("a namespace can have {DESTINATIONS_MAX} destinations")));
     }
+    let settings = settings_of(call)?;
     Ok(Destination {
         id: random_uuid(call.mount.entropy.as_ref()),
         namespace_id: namespace.id.clone(),
         namespace_path: namespace.path.clone(),
-        kind: kind_of(call)?.to_owned(),
         name: name.to_owned(),
-        settings: VaultSettings::default(),
-        check_interval: Ttl(24 * 3600),
+        check_interval: settings.can_read_copies().then_some(Ttl(24 * 3600)),
+        settings,
         max_delay: Ttl(15 * 60),
         exposure: None,
         ending: None,

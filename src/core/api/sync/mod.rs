@@ -13,7 +13,7 @@ use crate::access::policy::PolicyStore;
 use crate::base::SystemHandler::{self, AsyncHandler, SyncHandler};
 use crate::base::{NodeContext, SystemApi, SystemEndpoint, WriteError, enterprise, sync_keys};
 use crate::mounts::MountTable;
-use crate::sync::{Config, Destination, SecretId, SecretsSync, remote_kv};
+use crate::sync::{AWS_FIELDS, Config, Destination, KINDS, KUBERNETES_FIELDS, SecretId, SecretsSync, Settings, VAULT_FIELDS};
 use coffer_barrier::Txn;
 use coffer_sdk::FieldType::{Duration as Time, Flag, Integer, Text};
 use coffer_sdk::Operation::{self, Delete, List, Patch, Read, Update};
@@ -28,7 +28,7 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 const POLLS: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(100));
 
 const OPTIONS: &[Field] = &[
-    Field::new("check_interval", Time, "Time between two checks of all copies.").with_default("24h"),
+    Field::new("check_interval", Time, "Time between two checks of all copies; 0 for none. Default: 24h, and none for aws-sm."),
     Field::new("max_delay", Time, "Age of a pending change or check that makes a finding.").with_default("15m"),
     Field::new("verify_connection", Flag, "Whether to log in at the destination before it is stored.").with_default("false"),
 ];
@@ -55,17 +55,20 @@ const fn endpoint(
     if matches!(operations, [Read | List]) { endpoint.reads(ReadScope::Primary) } else { endpoint.writes(WriteScope::Shared) }
 }
 
+const fn write_endpoint(pattern: &'static str, help: &'static str) -> Endpoint {
+    endpoint(pattern, &[Update, Patch], help, AsyncHandler(|api, call, _| Box::pin(destinations::write(api, call))))
+        .rejects_unknown_fields()
+}
+
 static ENDPOINTS: &[Endpoint] = &[
     endpoint("sync/destinations", &[List], "Lists the destinations of secrets sync.", SyncHandler(destinations::list)),
     endpoint("sync/destinations/:type", &[List], "Lists the destinations of a type.", SyncHandler(destinations::list)),
-    endpoint(
-        "sync/destinations/vault/:name",
-        &[Update, Patch],
-        "Creates or changes a destination at another Coffer set, Vault or OpenBao.",
-        AsyncHandler(|api, call, _| Box::pin(destinations::write(api, call))),
-    )
-    .fields(Fields::Typed(&[remote_kv::FIELDS, OPTIONS]))
-    .rejects_unknown_fields(),
+    write_endpoint("sync/destinations/aws-sm/:name", "Creates or changes a destination in AWS Secrets Manager.")
+        .fields(Fields::Typed(&[AWS_FIELDS, OPTIONS])),
+    write_endpoint("sync/destinations/kubernetes/:name", "Creates or changes a destination in a namespace of Kubernetes.")
+        .fields(Fields::Typed(&[KUBERNETES_FIELDS, OPTIONS])),
+    write_endpoint("sync/destinations/vault/:name", "Creates or changes a destination at another Coffer set, Vault or OpenBao.")
+        .fields(Fields::Typed(&[VAULT_FIELDS, OPTIONS])),
     endpoint(
         "sync/destinations/:type/:name",
         &[Update, Patch],
@@ -85,7 +88,8 @@ static ENDPOINTS: &[Endpoint] = &[
         &[Update],
         "Starts a check of all copies, which repairs those that differ.",
         SyncHandler(destinations::check),
-    ),
+    )
+    .rejects_unknown_fields(),
     endpoint(
         "sync/destinations/:type/:name/associations",
         &[Read],
@@ -158,15 +162,15 @@ impl SyncApi {
     }
 }
 
-/// Returns the type in the path of a request.
+/// Returns the empty settings of the type in the path of a request.
+fn settings_of(call: &Call<'_>) -> Result<Settings, EngineError> {
+    let kind = call.path.split('/').nth(2).unwrap_or_default();
+    let unknown = || format!("there are no destinations of type {kind:?}: use one of {}", KINDS.join(", "));
+    Settings::of(kind).ok_or_else(|| EngineError::Invalid(enterprise::explain_missing_destination_type(kind).unwrap_or_else(unknown)))
+}
+
 fn kind_of(call: &Call<'_>) -> Result<&'static str, EngineError> {
-    match call.path.split('/').nth(2).unwrap_or_default() {
-        remote_kv::KIND => Ok(remote_kv::KIND),
-        other => {
-            let unknown = || format!("there are no destinations of type {other:?}: use {}", remote_kv::KIND);
-            Err(EngineError::Invalid(enterprise::explain_missing_destination_type(other).unwrap_or_else(unknown)))
-        }
-    }
+    Ok(settings_of(call)?.kind())
 }
 
 /// Returns the destination in the path of a request.

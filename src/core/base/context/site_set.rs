@@ -48,6 +48,9 @@ pub trait SiteSet: Send + Sync + 'static {
     /// Returns the id of this site in the set.
     fn own_id(&self) -> String;
 
+    /// Of a primary: whether one that it has replaced may still act as a primary.
+    fn has_unfenced_primary(&self) -> bool;
+
     /// Of a primary: whether the site `id` receives its records.
     fn is_streaming(&self, id: &str) -> bool;
 

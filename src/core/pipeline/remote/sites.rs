@@ -100,6 +100,10 @@ impl SiteSet for Sites {
         site.begin().and_then(|mut txn| site.own_id(&mut txn)).unwrap_or_default()
     }
 
+    fn has_unfenced_primary(&self) -> bool {
+        self.replication.unfenced_primaries() > 0
+    }
+
     fn is_streaming(&self, id: &str) -> bool {
         self.replication.streams.is_streaming(id)
     }

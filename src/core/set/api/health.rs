@@ -78,11 +78,16 @@ impl Replication {
         })
     }
 
+    /// Returns the number of replaced primaries that may not know of the promotion.
+    pub(crate) fn unfenced_primaries(&self) -> usize {
+        self.controller.unacknowledged_primaries().len()
+    }
+
     /// Adds the facts that a cluster has in both types of replication.
     pub(crate) fn add_duties(&self, site: &mut Site) {
         site.in_sync.extend(self.in_sync.in_sync_secondaries());
         site.lacks_in_sync_secondary |= self.in_sync.is_in_sync() == Some(false);
-        site.unfenced_primaries += self.controller.unacknowledged_primaries().len();
+        site.unfenced_primaries += self.unfenced_primaries();
         if !self.site.is_dr() && self.site.role().is_active_primary() {
             site.compromised_sites = self.compromised_sites();
         }

@@ -7,14 +7,12 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::error::{Failure, FailureKind, TransferError};
 use super::session::{Client, Session, encode_path};
 use super::settings::VaultSettings;
+use crate::sync::error::{Failure, TransferError, failure_of};
 use coffer_sdk::external::Connector;
 use coffer_types::{Secret, Timestamp, Ttl};
 
-/// Pause after a refused login. Faster attempts would lock the role out.
-const DENIAL_PAUSE: Duration = Duration::from_secs(30);
 const RENEWAL_PAUSE_MIN: Duration = Duration::from_secs(1);
 
 /// The sessions of a destination: at most one for each address.
@@ -128,12 +126,5 @@ impl Connection {
         session.log_in(now).await.map_err(|error| failure_of("log in", error))?;
         session.find_mount().await.map_err(|error| failure_of("find the mount", error))?;
         Ok(session)
-    }
-}
-
-fn failure_of(step: &str, error: TransferError) -> Failure {
-    match error {
-        TransferError::Failed(failure) if failure.kind != FailureKind::Denied => failure,
-        denial => Failure { retry_after: Some(DENIAL_PAUSE), ..Failure::denied(format!("failed to {step}: {denial}")) },
     }
 }

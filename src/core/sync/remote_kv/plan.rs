@@ -1,29 +1,18 @@
 //! Decides what a transfer does to a copy. Pure.
-//!
-//! The *marker* in a copy's custom metadata lists the hops that have led to it. The last hop owns the copy.
 
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::error::{Failure, TransferError};
+use crate::sync::error::TransferError;
+use crate::sync::marker::{Hop, MARKER, has_other_owner};
+use crate::sync::transfer::Wanted;
 use coffer_sdk::CurrentSecret;
 use coffer_types::Timestamp;
 
-const MARKER: &str = "coffer-sync";
 /// The destination computes the expiry of a copy from a duration, with its own clock.
 const EXPIRY_TOLERANCE_SECS: u64 = 60;
-
-/// The sender of a copy.
-pub struct Hop<'h> {
-    /// Accessor of the source's mount.
-    pub accessor: &'h str,
-    /// Name of the destination at the source.
-    pub destination: &'h str,
-    /// Generation of the source's primary: a fencing token.
-    pub generation: u64,
-}
 
 /// The mount that receives the copies.
 #[derive(Clone, Copy)]
@@ -31,15 +20,6 @@ pub struct Target<'t> {
     pub accessor: &'t str,
     /// Whether secrets of other owners are taken over.
     pub overwrites: bool,
-}
-
-/// The state that a copy should have.
-pub enum Wanted {
-    Secret(CurrentSecret),
-    /// No data. The metadata stays, so that the version keeps growing.
-    Deleted,
-    /// No trace, because its association is removed.
-    Removed,
 }
 
 /// The metadata of a copy, as the destination returns it.
@@ -66,20 +46,6 @@ pub enum Change<'s> {
     Remove,
 }
 
-impl Hop<'_> {
-    /// Returns the generation in `marker`, if this sender owns the copy.
-    fn generation_in(&self, marker: &str) -> Option<u64> {
-        let (owner, generation) = marker.rsplit(',').next()?.rsplit_once('/')?;
-        (owner.split_once('/')? == (self.accessor, self.destination)).then(|| generation.parse().ok())?
-    }
-
-    fn appended_to(&self, marker: Option<&String>) -> String {
-        let Self { accessor, destination, generation } = self;
-        let earlier = marker.map(|marker| format!("{marker},")).unwrap_or_default();
-        format!("{earlier}{accessor}/{destination}/{generation}")
-    }
-}
-
 impl CopyMetadata {
     fn marker(&self) -> Option<&String> {
         self.custom_metadata.as_ref()?.get(MARKER)
@@ -100,11 +66,7 @@ pub fn plan<'s>(
     wanted: &'s Wanted,
     now: Timestamp,
 ) -> Result<Option<Change<'s>>, TransferError> {
-    let generation = copy.and_then(CopyMetadata::marker).and_then(|marker| hop.generation_in(marker));
-    if generation > Some(hop.generation) {
-        let text = "a later primary has written the copies. If that set is gone, use a destination with another name and overwrite=true";
-        return Err(Failure::denied(text).into());
-    }
+    let generation = hop.generation_in(copy.and_then(CopyMetadata::marker).map(String::as_str))?;
     let own_copy = copy.filter(|_| generation.is_some());
     // A secret doesn't return to a mount that it has passed.
     let is_from_target = |secret: &CurrentSecret| {
@@ -117,9 +79,7 @@ pub fn plan<'s>(
         }
         Wanted::Secret(secret) if !is_from_target(secret) => {
             if copy.is_some() && own_copy.is_none() && !target.overwrites {
-                return Err(TransferError::Refused(
-                    "the name has another owner at the destination: delete it there, or set overwrite".to_owned(),
-                ));
+                return Err(has_other_owner());
             }
             Ok(Some(write(hop, copy, secret, now)))
         }

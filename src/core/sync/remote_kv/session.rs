@@ -8,9 +8,9 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::error::{Failure, TransferError};
 use super::plan::{Change, CopyMetadata, Target};
 use super::settings::VaultSettings;
+use crate::sync::error::{Failure, TransferError};
 use coffer_sdk::CurrentSecret;
 use coffer_sdk::external::json_api::{error_text, secret_header};
 use coffer_sdk::external::rest::encode;

@@ -2,17 +2,15 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use url::{Host, Url};
 
+use crate::sync::settings::{check_address, is_sent, masked};
 use coffer_sdk::FieldType::{Flag, List, Text};
 use coffer_sdk::external::TlsTrust;
 use coffer_sdk::toolkit::with_fields;
 use coffer_sdk::{EngineError, Field, FieldData};
-use coffer_types::{ApiPath, Secret, fields_of, pem, without_credentials};
+use coffer_types::{ApiPath, Secret, pem};
 
 const ADDRESSES_MAX: usize = 16;
-/// Maximum size of all settings. A bundle of public authorities has a quarter of it.
-const BYTES_MAX: usize = 1024 * 1024 / 2;
 
 /// The fields of the API.
 pub const FIELDS: &[Field] = &[
@@ -55,10 +53,6 @@ pub struct VaultSettings {
     pub(super) overwrite: bool,
 }
 
-fn is_sent(data: &FieldData, field: &str) -> bool {
-    data.text(field).is_ok_and(|text| text.is_some_and(|text| !text.is_empty()))
-}
-
 impl VaultSettings {
     /// Reports whether a request has the secret of a login.
     fn has_credentials(data: &FieldData) -> bool {
@@ -97,18 +91,10 @@ impl VaultSettings {
 
     fn check(&self) -> Result<(), EngineError> {
         let invalid = |text: String| Err(EngineError::Invalid(text));
-        if serde_json::to_vec(self).is_ok_and(|json| json.len() > BYTES_MAX) {
-            return invalid(format!("the fields of a destination can have {BYTES_MAX} bytes"));
-        }
         if !(1..=ADDRESSES_MAX).contains(&self.addresses.len()) || self.mount.is_empty() {
             return invalid(format!("a destination needs mount, and 1 to {ADDRESSES_MAX} addresses"));
         }
-        if let Some(address) = self.addresses.iter().find(|address| !is_safe_address(address)) {
-            return invalid(format!(
-                "{:?} must be a URL such as https://shop.example:8200. Only loopback may use http",
-                without_credentials(address)
-            ));
-        }
+        self.addresses.iter().try_for_each(|address| check_address(address))?;
         for (field, path) in
             [("namespace", &self.namespace), ("mount", &self.mount), ("prefix", &self.prefix), ("auth_mount", &self.auth_mount)]
         {
@@ -143,12 +129,12 @@ impl VaultSettings {
     }
 
     /// Reports whether the copies have the same paths with both settings.
-    pub fn has_folder_of(&self, other: &Self) -> bool {
+    pub fn has_place_of(&self, other: &Self) -> bool {
         (&self.namespace, &self.mount, &self.prefix) == (&other.namespace, &other.mount, &other.prefix)
     }
 
-    pub fn has_other_credentials_than(&self, other: &Self) -> bool {
-        (&self.secret_id, &self.client_key, &self.token) != (&other.secret_id, &other.client_key, &other.token)
+    pub fn credential(&self) -> &str {
+        [&self.secret_id, &self.client_key].into_iter().find(|secret| !secret.is_empty()).unwrap_or(&self.token)
     }
 
     pub fn has_token(&self) -> bool {
@@ -166,23 +152,8 @@ impl VaultSettings {
 
     /// Returns `connection_details`: the fields that are set, without the secrets.
     pub fn to_response_data(&self) -> Map<String, Value> {
-        let mut fields = fields_of(self);
-        fields.retain(|_, value| value != "");
-        fields.iter_mut().filter(|(name, _)| LOGINS.iter().any(|login| login[0] == *name)).for_each(|(_, value)| *value = "*****".into());
-        fields
+        masked(self, &LOGINS.map(|login| login[0]))
     }
-}
-
-fn is_safe_address(address: &str) -> bool {
-    let Ok(url) = Url::parse(address) else { return false };
-    let is_loopback = match url.host() {
-        Some(Host::Domain(name)) => name == "localhost",
-        Some(Host::Ipv4(address)) => address.is_loopback(),
-        Some(Host::Ipv6(address)) => address.is_loopback(),
-        None => return false,
-    };
-    let is_plain = !address.contains(['@', '?', '#', '\\']) && address.parse::<http::Uri>().is_ok();
-    is_plain && (url.scheme() == "https" || url.scheme() == "http" && is_loopback)
 }
 
 #[cfg(test)]

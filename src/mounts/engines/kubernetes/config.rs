@@ -1,16 +1,14 @@
 //! `config`: address and credentials of the cluster's API. A node in that cluster needs no configuration.
 
-use http::{HeaderValue, header};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use url::Url;
 
+use coffer_sdk::external::kubernetes::KubernetesApi;
 use coffer_sdk::external::{ExternalError, ExternalRequest, TlsTrust};
 use coffer_sdk::{Call, EngineError, Host, Reply, Storage};
 
 const ROW: &str = "config";
-/// Address of the API within its cluster.
-const OWN_HOST: &str = "https://kubernetes.default.svc";
 
 /// Stored configuration. Empty fields come from the node's own pod.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -31,22 +29,7 @@ impl Config {
     /// # Errors
     /// If a field is empty and the node runs in no pod.
     pub(super) fn call(&self, host: Host, path: &str) -> Result<(ExternalRequest, TlsTrust), ExternalError> {
-        let unset = |error: ExternalError| {
-            ExternalError(format!("{error}; outside of a cluster, config needs kubernetes_ca_cert and service_account_jwt"))
-        };
-        let authorities =
-            if self.ca_cert.is_empty() && !self.avoids_pod { Host::pod_authority().map_err(unset)? } else { self.ca_cert.clone() };
-        let token = if self.jwt.is_empty() { host.pod_token().map_err(unset)? } else { self.jwt.clone() };
-        let bearer = HeaderValue::from_str(&format!("Bearer {token}"));
-        let mut bearer = bearer.map_err(|_| ExternalError::new("service_account_jwt is no token"))?;
-        bearer.set_sensitive(true);
-        let json = HeaderValue::from_static("application/json");
-        let host = if self.host.is_empty() { OWN_HOST } else { self.host.trim_end_matches('/') };
-        let headers = vec![(header::AUTHORIZATION, bearer), (header::CONTENT_TYPE, json.clone()), (header::ACCEPT, json)];
-        Ok((
-            ExternalRequest { url: format!("{host}{path}"), headers, ..ExternalRequest::default() },
-            TlsTrust { authorities, ..TlsTrust::default() },
-        ))
+        KubernetesApi { address: &self.host, ca_cert: &self.ca_cert, jwt: &self.jwt, avoids_pod: self.avoids_pod }.request(host, path)
     }
 }
 

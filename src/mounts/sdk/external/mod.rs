@@ -8,6 +8,7 @@ mod backoff;
 pub mod credentials;
 mod http;
 pub mod json_api;
+pub mod kubernetes;
 pub mod ldap;
 pub mod oauth;
 pub mod okta;

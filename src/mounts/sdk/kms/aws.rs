@@ -3,20 +3,17 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use http::{HeaderName, header};
 use serde_json::{Value, json};
 
 use super::entry::{CURVE, KEY_BITS};
 use super::transport::{is_missing, is_throttled, is_transient, send};
 use super::{Device, DeviceContext, KeyEntry, KeyError, KeySpec, KeyType, Mechanism, SignInput, base64_field};
 use crate::FieldType::Text;
-use crate::external::aws::{AwsService, endpoint_in, request_target};
+use crate::external::Connector;
+use crate::external::aws::{AwsService, JsonApi, endpoint_in};
 use crate::external::credentials::{AwsCredentials, AwsSource, CredentialCache};
-use crate::external::json_api::secret_header;
 use crate::external::rest::{RestError, required, retry};
-use crate::external::{Connector, ExternalError};
 use crate::{Field, FieldData, base64};
-use coffer_crypto::aws_signature::{AwsSigner, amz_date};
 use coffer_types::{Secret, Timestamp};
 
 /// Longest message that the service hashes itself.
@@ -34,20 +31,10 @@ pub async fn call(
     action: &str,
     request: &Value,
 ) -> Result<Value, RestError> {
-    let (url, host) = request_target(endpoint).ok_or_else(|| ExternalError::new("the endpoint is no URL"))?;
-    let AwsCredentials { access_key, secret_key, session_token } = credentials.get(connector, now).await?;
-    let (target, date, body) = (format!("TrentService.{action}"), amz_date(now), request.to_string());
-    let mut signed = vec![("host", host.as_str()), ("content-type", "application/x-amz-json-1.1"), ("x-amz-target", &target)];
-    signed.extend(session_token.as_ref().map(|token| ("x-amz-security-token", token.expose().as_str())));
-    let signer = AwsSigner { access_key: &access_key, secret_key: secret_key.expose(), region, service: "kms" };
-    let authorization = signer.authorization_at(url.path(), &date, &signed, body.as_bytes());
-    signed.push(("x-amz-date", &date));
-    let mut headers = vec![secret_header(header::AUTHORIZATION, "access_key or region", &authorization)?];
-    for (name, value) in signed {
-        headers.push(secret_header(HeaderName::from_static(name), name, value)?);
-    }
+    let (api, target) = (JsonApi { service: "kms", endpoint, region }, format!("TrentService.{action}"));
+    let request = api.request(&credentials.get(connector, now).await?, now, &target, request)?;
     let may_retry = if action.starts_with("Create") { is_throttled } else { is_transient };
-    send(connector.as_ref(), credentials, url.as_str(), headers, Some(body), may_retry).await
+    send(connector.as_ref(), credentials, &request, may_retry).await
 }
 
 /// The type `awskms`.

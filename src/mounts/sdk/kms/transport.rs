@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use http::{HeaderName, HeaderValue, Method, header};
+use http::{HeaderValue, Method, header};
 use serde_json::Value;
 
 use super::KeyError;
@@ -53,18 +53,13 @@ impl From<RestError> for KeyError {
     }
 }
 
-/// Posts `body`, or reads `url` without one. `headers` are made from `credentials`.
+/// Sends a request whose headers are made from `credentials`.
 pub(super) async fn send<S: CredentialSource>(
     connector: &dyn Connector,
     credentials: &CredentialCache<S>,
-    url: &str,
-    headers: Vec<(HeaderName, HeaderValue)>,
-    body: Option<String>,
+    request: &ExternalRequest,
     may_retry: fn(&RestError) -> bool,
 ) -> Result<Value, RestError> {
-    let method = if body.is_some() { Method::POST } else { Method::GET };
-    let request =
-        &ExternalRequest { method, url: url.to_owned(), headers, body: body.unwrap_or_default().into(), ..ExternalRequest::default() };
     let attempt = || async move {
         let response = call_once(connector, request.clone(), &TlsTrust::default()).await?;
         let url = &response.url;
@@ -83,7 +78,7 @@ pub(super) async fn send<S: CredentialSource>(
     result
 }
 
-/// Like [`send`], with a bearer token.
+/// Posts `body`, or reads `url` without one, with a bearer token.
 pub(super) async fn send_with_token<S: CredentialSource<Credentials = Secret<String>>>(
     connector: &Arc<dyn Connector>,
     credentials: &CredentialCache<S>,
@@ -93,7 +88,9 @@ pub(super) async fn send_with_token<S: CredentialSource<Credentials = Secret<Str
 ) -> Result<Value, RestError> {
     let headers =
         vec![bearer(&credentials.get(connector, now).await?)?, (header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
-    send(connector.as_ref(), credentials, url, headers, body.map(Value::to_string), is_transient).await
+    let (method, body) = body.map_or((Method::GET, String::new()), |body| (Method::POST, body.to_string()));
+    let request = ExternalRequest { method, url: url.to_owned(), headers, body: body.into(), ..ExternalRequest::default() };
+    send(connector.as_ref(), credentials, &request, is_transient).await
 }
 
 #[cfg(test)]
@@ -120,7 +117,8 @@ mod tests {
                 }
             });
             let credentials = CredentialCache::new(GoogleSource::MetadataServer { origin: "http://unused.example".into() });
-            let result = send(&connector, &credentials, "http://kms.example/sign", Vec::new(), Some(String::new()), may_retry).await;
+            let request = ExternalRequest { method: Method::POST, url: "http://kms.example/sign".into(), ..ExternalRequest::default() };
+            let result = send(&connector, &credentials, &request, may_retry).await;
             assert_eq!((result.is_ok(), connector.called().len()), (attempts == 2, attempts));
         }
     }

@@ -1,16 +1,12 @@
 //! Names of new users, rendered from a template such as `{{ printf "v-%s-%s" (.DisplayName | truncate 8) (random 20) }}`.
-//!
-//! Not here: the functions that a template can call (`template::credentials`).
 
 use serde_json::json;
 
+use super::NameTemplate;
 use crate::Call;
 use coffer_crypto::Entropy;
-use coffer_template::credentials::{CredentialHost, parse};
 use coffer_types::Timestamp;
 
-/// Longest template, in bytes.
-const TEMPLATE_BYTES_MAX: usize = 1024;
 /// Minimum number of characters in which two names must differ that are created at the same time. With fewer, two users could get the same
 /// name.
 const DIFFERENT_MIN: usize = 6;
@@ -50,24 +46,15 @@ pub fn generate(template: &str, max: usize, context: UsernameContext<'_>) -> Res
 /// # Errors
 /// As [`generate`].
 pub fn generate_by(field: &str, template: &str, max: usize, context: UsernameContext<'_>) -> Result<String, String> {
-    if template.len() > TEMPLATE_BYTES_MAX {
-        return Err(format!("{field} is longer than {TEMPLATE_BYTES_MAX} bytes"));
-    }
-    let template = parse(template).map_err(|error| format!("{field}:{error}"))?;
+    let template = NameTemplate::parse(field, template)?;
     let mut data = json!({"DisplayName": context.display_name, "RoleName": context.role_name, "PolicyName": context.role_name});
     if let Some(kind) = context.kind {
         data["Type"] = kind.into();
     }
     let render = || {
-        let mut host = CredentialHost { now: context.now, entropy: context.entropy };
-        let name =
-            template.render_text(&mut host, &data, coffer_template::OnMissingKey::Fail).map_err(|error| format!("{field}:{error}"))?;
-        // How Go prints what a format has no value for.
-        if name.contains("%!") {
-            return Err(format!("{field}: the format of a printf does not fit its values"));
-        }
+        let name = template.render(&data, context.now, context.entropy)?;
         let is_simple = |c: char| c.is_ascii_alphanumeric() || "-_.@".contains(c);
-        Ok(name.chars().map(|c| if is_simple(c) { c } else { '-' }).take(max).collect::<String>())
+        Ok::<_, String>(name.chars().map(|c| if is_simple(c) { c } else { '-' }).take(max).collect::<String>())
     };
     let (name, other) = (render()?, render()?);
     if name.chars().zip(other.chars()).filter(|(one, other)| one != other).count() < DIFFERENT_MIN {

@@ -30,7 +30,7 @@ pub(super) fn source(settings: &Settings<'_>, region: &str) -> Result<AwsSource,
         (None, None) => container(settings)?.map_or_else(|| instance(settings), Ok)?,
     };
     let Some(arn) = settings.own("role_arn") else { return Ok(source) };
-    Ok(AwsSource::AssumedRole { role: role(settings, region, arn)?, caller: Box::new(source) })
+    Ok(AwsSource::AssumedRole { role: role(settings, region, arn)?, external_id: String::new(), caller: Box::new(source) })
 }
 
 /// Reports whether the default endpoints are those with FIPS 140 validation.
@@ -123,7 +123,7 @@ mod tests {
             AwsSource::WebIdentity { role, token_file } => format!("{} with {}", of(role), token_file.display()),
             AwsSource::Container { url, token } => format!("{url} {token:?}"),
             AwsSource::Instance { origin } => origin.clone(),
-            AwsSource::AssumedRole { role, caller } => format!("{} with {}", of(role), describe(caller)),
+            AwsSource::AssumedRole { role, caller, .. } => format!("{} with {}", of(role), describe(caller)),
         }
     }
 

@@ -6,11 +6,11 @@ use crate::{Kind, Set, SyncFault};
 
 pub(super) fn check(set: &Set, findings: &mut Findings) {
     for site in &set.sites {
-        for SyncFault { namespace, name, is_refusal, reason } in &site.work.sync_faults {
+        for SyncFault { namespace, kind, name, is_refusal, reason } in &site.work.sync_faults {
             // A tenant's destination is not the operator's fault.
             let (severity, flag) =
                 if namespace.is_empty() { (Warning, String::new()) } else { (Notice, format!("-namespace={namespace} ")) };
-            let command = command_at(site, "sync check", &format!("{flag}{name}"));
+            let command = command_at(site, "sync check", &format!("{flag}-type={kind} {name}"));
             let (kind, state, advice) = match is_refusal {
                 true => (Kind::SecretsSyncRefused, "needs an operator", format!("Repair the cause, and run {command}.")),
                 false => {

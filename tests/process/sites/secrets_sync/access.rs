@@ -1,19 +1,15 @@
 //! Who may sync what, and to where.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::support::TIMEOUT;
 use crate::support::certificate_authority::CertificateAuthority;
 use crate::support::move_out::Api;
-use crate::support::secrets_sync::{ENABLE_KV, Line, SHOP, accept, associate, coffer, enable_kv, put, wait_for_value, wait_until_idle};
+use crate::support::secrets_sync::{
+    ENABLE_KV, Line, SHOP, accept, associate, check_error, coffer, enable_kv, put, wait_for_value, wait_until_idle,
+};
 use coffer_testkit::cluster::{Cluster, Node};
 use coffer_testkit::{free_ports, wait_until};
-
-#[track_caller]
-fn check_error(api: Api<'_>, path: &str, body: Value, status: u16, expected: &str) {
-    let response = api.text("POST", path, &body.to_string()).unwrap();
-    assert!(response.0 == status && response.1.contains(expected), "{path} {body}: {response:?}");
-}
 
 #[test]
 fn nobody_syncs_what_they_cannot_read_and_each_error_names_its_cause() {

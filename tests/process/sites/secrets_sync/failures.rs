@@ -89,6 +89,12 @@ fn a_shop_that_was_away_during_a_failover_gets_the_values_of_the_successor_and_k
     });
     assert!(coffer(active(&first), folder.path(), "sync check shop", 2).contains("a later primary"));
     assert_eq!(values(), ["first", "second", ""]);
+
+    // No marker stops the copy of a new secret. It goes once its sender is fenced.
+    put(active(&first), "rival", "rival");
+    wait_for_value(shop, "rival", Some("rival"));
+    second.restart(0, &keys);
+    wait_for_value(shop, "rival", None);
 }
 
 #[test]

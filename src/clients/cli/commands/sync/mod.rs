@@ -2,6 +2,7 @@
 
 mod accept;
 
+use std::collections::BTreeSet;
 use std::io::stdin;
 use std::time::Duration;
 
@@ -25,7 +26,8 @@ use coffer_types::Backoff;
 const POLLS: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 /// A shorter failure may be a failover of either side.
 const FAILURE_WAIT: Duration = Duration::from_secs(5);
-const TYPE: Flag = Flag::text("type", "Type of the destination. Default: vault.");
+const TYPE: Flag =
+    Flag::text("type", "Type of the destination: vault, aws-sm or kubernetes. Default: that of the destination with this name, or vault.");
 
 pub const COMMANDS: &[Command] = &[
     Command {
@@ -45,6 +47,8 @@ pub const COMMANDS: &[Command] = &[
             "sync add shop secret/tills/ @shop.json",
             "sync add ship secret/crew/ @ship.json max_delay=720h",
             "sync add shop secret/prices",
+            "sync add -type=aws-sm cloud secret/app/ region=eu-west-1",
+            "sync add -type=kubernetes pods secret/app/ namespace=app",
         ],
         flags: &[TYPE],
         prints: OutputKind::Format,
@@ -87,7 +91,7 @@ struct Destination {
 }
 
 /// The fields `mount` and `secret_name` of an association.
-#[derive(PartialEq, Eq)]
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Association(String, String);
 
 impl Association {
@@ -106,8 +110,17 @@ impl Association {
 
 impl Destination {
     fn of(run: &mut Invocation) -> Result<Self, Failure> {
-        let name = run.path(0);
-        Ok(Self { client: run.client()?, path: format!("sys/sync/destinations/{}/{name}", run.text("type").unwrap_or("vault")), name })
+        let (name, client) = (run.path(0), run.client()?);
+        let kind = match run.text("type") {
+            Some(kind) => kind.to_owned(),
+            // A caller who may not list them passes the flag.
+            None => match Vec::from_iter(destinations(&client).into_iter().flatten().filter(|(_, other)| *other == name)).as_slice() {
+                [] => "vault".to_owned(),
+                [(kind, _)] => kind.clone(),
+                _ => return Err(Failure::local(format!("Destinations of several types have the name {name}. Pass -type."))),
+            },
+        };
+        Ok(Self { client, path: format!("sys/sync/destinations/{kind}/{name}"), name })
     }
 
     fn post(&self, action: &str, body: Value) -> Result<Map<String, Value>, CallError> {
@@ -155,6 +168,16 @@ impl Destination {
         let (name, reasons) = (&self.name, lines.join("\n  "));
         Ending::Partial(format!("{work} at {name}:\n  {reasons}\nCoffer keeps trying. After a repair, run: coffer sync check {name}"))
     }
+}
+
+/// Returns the type and the name of each destination.
+fn destinations(client: &Client) -> Result<Vec<(String, String)>, CallError> {
+    let listed = members_of(&client.find(&ApiCall::list("sys/sync/destinations"))?.unwrap_or_default());
+    let mut destinations = Vec::new();
+    for (kind, names) in listed.get("key_info").and_then(Value::as_object).into_iter().flatten() {
+        destinations.extend(names.as_array().into_iter().flatten().filter_map(Value::as_str).map(|name| (kind.clone(), name.to_owned())));
+    }
+    Ok(destinations)
 }
 
 fn is_idle(status: &Value) -> Result<bool, CallError> {
@@ -216,7 +239,10 @@ fn remove(run: &mut Invocation) -> Outcome {
     run.expect_args(1, if run.is("force") { 1 } else { 2 })?;
     let destination = Destination::of(run)?;
     let failed = |error: CallError| error.during("Error removing copies");
-    let associations = Vec::from_iter(destination.associations().map_err(failed)?.iter().map(Association::of));
+    if destination.status().map_err(failed)?.is_none() {
+        return Err(Failure::remote(format!("There is no destination {}. `coffer sync status` lists them.", destination.name)));
+    }
+    let associations = BTreeSet::from_iter(destination.associations().map_err(failed)?.iter().map(Association::of));
     let (name, is_whole) = (&destination.name, run.parsed.args.len() == 1);
     if is_whole {
         let call = ApiCall::delete(&destination.path).with(if run.is("force") { "force_delete" } else { "purge" }, "true");
@@ -251,14 +277,10 @@ fn status(run: &mut Invocation) -> Outcome {
     run.expect_args(0, 0)?;
     let (client, mut states) = (run.client()?, Map::new());
     let failed = |error: CallError| error.during("Error reading the destinations");
-    let listed = members_of(&client.find(&ApiCall::list("sys/sync/destinations")).map_err(failed)?.unwrap_or_default());
-    for (kind, names) in listed.get("key_info").and_then(Value::as_object).into_iter().flatten() {
-        for name in names.as_array().into_iter().flatten().filter_map(Value::as_str) {
-            let envelope = client.find(&ApiCall::get(format!("sys/sync/destinations/{kind}/{name}"))).map_err(failed)?;
-            states.extend(
-                envelope.and_then(|envelope| members_of(&envelope).remove("status")).map(|status| (format!("{kind}/{name}"), status)),
-            );
-        }
+    for (kind, name) in destinations(&client).map_err(failed)? {
+        let envelope = client.find(&ApiCall::get(format!("sys/sync/destinations/{kind}/{name}"))).map_err(failed)?;
+        states
+            .extend(envelope.and_then(|envelope| members_of(&envelope).remove("status")).map(|status| (format!("{kind}/{name}"), status)));
     }
     let row = |(name, status): (&String, &Value)| {
         let time =

@@ -1,5 +1,6 @@
 //! Client for the query APIs of AWS, such as IAM, EC2 and the Security Token Service (STS): signed forms, with responses in XML.
 
+mod json;
 mod service;
 
 use std::time::Duration;
@@ -7,6 +8,7 @@ use std::time::Duration;
 use http::{HeaderName, HeaderValue, Method, header};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
+pub use json::JsonApi;
 pub(crate) use service::request_target;
 pub use service::{AwsService, USE_FIPS, default_endpoint, endpoint_in};
 

@@ -51,6 +51,11 @@ impl AwsService {
         Self::regional("kms", "2014-11-01", region, endpoint)
     }
 
+    /// Returns Secrets Manager.
+    pub fn secrets_manager(region: &str, endpoint: &str) -> Self {
+        Self::regional("secretsmanager", "2017-10-17", region, endpoint)
+    }
+
     fn regional(name: &'static str, version: &'static str, region: &str, endpoint: &str) -> Self {
         let default = default_endpoint(name, region, Host::demands_fips());
         Self { name, version, url: with_scheme(or(endpoint, &default)), region: or(region, REGION).to_owned() }

@@ -86,6 +86,8 @@ pub enum AwsSource {
     AssumedRole {
         /// Role to assume.
         role: AwsRole,
+        /// Condition of the role's trust policy; may be empty.
+        external_id: String,
         /// Source of the credentials that sign the request.
         caller: Box<AwsSource>,
     },
@@ -101,7 +103,7 @@ impl CredentialSource for AwsSource {
             Self::WebIdentity { role, .. } => format!("the web identity for {}", role.arn),
             Self::Container { .. } => "the container's agent".to_owned(),
             Self::Instance { .. } => "the instance role (no access key, web identity or container credentials are configured)".to_owned(),
-            Self::AssumedRole { role, caller } => format!("the role {}, assumed with {}", role.arn, caller.describe()),
+            Self::AssumedRole { role, caller, .. } => format!("the role {}, assumed with {}", role.arn, caller.describe()),
         }
     }
 
@@ -121,11 +123,11 @@ impl CredentialSource for AwsSource {
                 of_metadata(&local::get_json(connector, url.clone(), header).await?, now)
             }
             Self::Instance { origin } => of_metadata(&instance_role(connector, origin).await?, now),
-            Self::AssumedRole { role, caller } => {
+            Self::AssumedRole { role, external_id, caller } => {
                 let (caller, _) = caller.fetch(connector, now).await?;
                 caller
                     .client(connector.as_ref(), 0, now)
-                    .send(&role.sts, role.request("AssumeRole"))
+                    .send(&role.sts, role.request("AssumeRole").with("ExternalId", external_id))
                     .await
                     .and_then(|response| of_sts(&response, now))
                     .map_err(ExternalError::new)

@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use coffer_sdk::EngineError;
 
+/// Pause after a refused login. Faster attempts would lock the role out.
+const DENIAL_PAUSE: Duration = Duration::from_secs(30);
+
 /// The cause of a [`Failure`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureKind {
@@ -60,5 +63,13 @@ pub enum TransferError {
 impl From<EngineError> for TransferError {
     fn from(error: EngineError) -> Self {
         Self::Failed(error.into())
+    }
+}
+
+/// Converts the error of a step that precedes all transfers.
+pub fn failure_of(step: &str, error: TransferError) -> Failure {
+    match error {
+        TransferError::Failed(failure) if failure.kind != FailureKind::Denied => failure,
+        denial => Failure { retry_after: Some(DENIAL_PAUSE), ..Failure::denied(format!("failed to {step}: {denial}")) },
     }
 }
