@@ -12,6 +12,7 @@ mod plugins {
 mod postgres {
     mod jobs;
 }
+mod secrets_sync;
 mod sites;
 mod task_pages;
 mod undo;

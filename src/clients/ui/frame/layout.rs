@@ -10,7 +10,7 @@ use crate::call::ApiCall;
 use crate::page_context::{NavSection, PageContext, PathCapabilities, Screen, ScreenOutcome};
 use crate::parts::{self, Icon, StatusStyle, icon};
 use crate::screens::replication::{ReplicationStatus, sites};
-use crate::screens::{health, history};
+use crate::screens::{health, history, sync};
 
 /// Address below `/ui/` from which pages without a live part refresh their status.
 pub const LIGHT: &str = "light";
@@ -55,7 +55,7 @@ pub async fn load_frame_data(ctx: &PageContext<'_>, outcome: &ScreenOutcome) -> 
 }
 
 async fn load(ctx: &PageContext<'_>) -> FrameData {
-    let paths = [POLICIES, AUTH, AUDIT, PLUGINS, NODES, ENABLE, health::REPORT, history::HISTORY];
+    let paths = [POLICIES, AUTH, AUDIT, PLUGINS, NODES, ENABLE, health::REPORT, history::HISTORY, sync::DESTINATIONS];
     let (rights, replication, dr, namespaces) =
         futures::join!(ctx.rights(&paths), ReplicationStatus::read(ctx), ReplicationStatus::of_type(ctx, true), namespaces(ctx));
     let mut data = FrameData { rights, replication, dr, health: None, namespaces };
@@ -217,6 +217,7 @@ fn status_menu(ctx: &PageContext<'_>, around: &FrameData) -> Html {
                 a href="/ui/replication" { strong { (replication.name()) } span { (replication.summary()) } }
                 @if replication.is_alone() && rights.may_write(ENABLE) { a href="/ui/do/enable-primary" { strong { "Enable" } span { "Make this site a performance primary" } } }
                 a href="/ui/replication" { strong { (around.dr.dr_name()) } span { (around.dr.summary()) } }
+                @if rights.may("list", sync::DESTINATIONS) { a href=(sync::ADDRESS) { strong { "Secrets sync" } span { "Copies in other systems" } } }
                 h2 { "Server" }
                 a href="/ui/cluster" { strong { "Unsealed" } span { "Seal and key shares of " (replication.site_name(ctx.cluster())) } }
                 @if rights.may("read", NODES) { a href="/ui/cluster" { strong { "Raft storage" } span { "Nodes and snapshots" } } }

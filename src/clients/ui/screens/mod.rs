@@ -26,6 +26,7 @@ mod schedules;
 mod secrets;
 mod shares;
 mod sign_in;
+pub mod sync;
 mod tasks;
 mod tokens;
 mod tools;
@@ -117,6 +118,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         "cluster" if rest == "restore" => restore::show(ctx).await,
         "cluster" => cluster::show(ctx, rest).await,
         "plugins" => plugins::show(ctx).await,
+        "sync" => sync::show(ctx).await,
         "audit" => audit::show(ctx).await,
         "do" if rest == "enable-mounts" && !ctx.query.has("type") => Ok(actions::mounts::choice(ctx, false).await.into()),
         "do" if rest == "enable-auth" && !ctx.query.has("type") => Ok(actions::mounts::choice(ctx, true).await.into()),

@@ -7,6 +7,7 @@ mod plugins;
 mod replication;
 mod server;
 mod set;
+mod sync;
 
 use crate::action_form::ActionForm;
 use crate::input::{Input, InputKind};
@@ -98,6 +99,7 @@ pub async fn find(id: &str, ctx: &PageContext<'_>) -> Option<ActionForm> {
     let mut act = match id.split_once('-') {
         Some((what, table @ ("mounts" | "auth"))) => mounts::find(what, table == "auth", ctx).await?,
         Some((what, "plugin")) => plugins::find(what, &ctx.query)?,
+        Some((what, "sync")) => sync::find(what, &ctx.query)?,
         _ if id.ends_with("-namespace") => namespaces::find(id, &ctx.query)?,
         _ => match server::tool(id).or_else(|| server::access(id)).or_else(|| server::nodes(id)).or_else(|| replication::find(id)) {
             Some(act) if act.base.starts_with("sys/replication/") => replication::complete(id, act, ctx).await,
