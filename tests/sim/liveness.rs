@@ -9,6 +9,7 @@ use coffer::core::NodeState;
 use coffer::raft::Consensus;
 use coffer::storage::StateStore;
 use coffer::types::Scope;
+use parking_lot::Mutex;
 use serde_json::json;
 
 use crate::after_heal;
@@ -26,6 +27,7 @@ use crate::node_replacement;
 use crate::operator::{active, is_unsealed, send_request};
 use crate::returns;
 use crate::revoked_secondaries;
+use crate::secrets_sync::{self, Shop};
 use crate::settings;
 use crate::trace;
 use crate::world::Simulation;
@@ -39,7 +41,7 @@ const CLEANUP_TIMEOUT: Duration = Duration::from_secs(60);
 ///
 /// # Errors
 /// With the first check that fails.
-pub async fn check(world: &Arc<Simulation>, clients: &Arc<Clients>) -> Result<(), String> {
+pub async fn check(world: &Arc<Simulation>, clients: &Arc<Clients>, shop: Option<&Mutex<Shop>>) -> Result<(), String> {
     let clusters: Vec<usize> = (0..world.plan.sizes.len()).collect();
     let is_healthy = |cluster: usize| {
         let hosts = world.expected_hosts(cluster);
@@ -83,6 +85,10 @@ pub async fn check(world: &Arc<Simulation>, clients: &Arc<Clients>) -> Result<()
     }
     trace::line(format_args!("the clusters accept writes"));
     convergence::check_write_is_replicated(world, &value).await?;
+    if let Some(shop) = shop {
+        world.wait("the clients have stopped", RECOVERY_TIMEOUT, || clients.have_stopped()).await?;
+        secrets_sync::check(world, shop, primary).await?;
+    }
     convergence::check_policies_and_mounts(world, primary).await?;
     convergence::check_key_rotation(world, primary).await?;
     for cluster in &clusters {

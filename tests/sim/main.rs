@@ -51,6 +51,7 @@ mod round_trips;
 mod run;
 mod seal;
 mod secret_versions;
+mod secrets_sync;
 mod seeds;
 mod settings;
 mod site_connection;

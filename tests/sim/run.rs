@@ -15,7 +15,7 @@ use crate::rng::Rng;
 use crate::world::{HostCommand, Simulation};
 use crate::{
     audits, check, disaster_recovery, health, host, lag_accuracy, liveness, local_data, nemesis, operator, roles, round_trips, seal,
-    testbed, trace,
+    secrets_sync, testbed, trace,
 };
 use jepsen::operators::script::Action;
 
@@ -236,11 +236,12 @@ async fn run_steps(world: &Arc<Simulation>, clients: &Arc<Clients>) -> Result<()
         disaster_recovery::replicate(world, secondary).await?;
         tokio::spawn(disaster_recovery::inject_faults(world.clone(), secondary));
     }
+    let shop = secrets_sync::start(clients).await?;
     trace::line(format_args!("setup is complete"));
     clients.start();
     nemesis::run(world, clients).await;
     trace::line(format_args!("repairing all faults"));
     nemesis::heal(world).await;
     clients.is_over.store(true, Ordering::Relaxed);
-    liveness::check(world, clients).await
+    liveness::check(world, clients, shop.as_deref()).await
 }
