@@ -46,7 +46,6 @@ class RaftCluster(ServerManager):
         joins = [{"leader_api_addr": address, "leader_ca_cert_file": authority} for address in self.addresses]
         config["storage"] = {"raft": {"path": tempfile.mkdtemp(dir=self.folder.name), "node_id": name, "retry_join": joins}}
         config.update(api_addr=f"https://{listener['address']}", cluster_addr=f"https://{listener['cluster_address']}")
-        config["egress"] = {"namespaces": ["*"], "networks": ["127.0.0.0/8", "::1"]}
         self.addresses.append(config["api_addr"])
         with open(path, "w") as file:
             json.dump(config, file)
