@@ -34,6 +34,7 @@ step "two seeds run twice give equal traces" simulate SEEDS=1..2 ARGS=--twice
 step "seeds ${SMOKE_SEEDS:=3..4}" simulate SEEDS="$SMOKE_SEEDS"
 step "round trips between sites" simulate SEEDS=1..2 ARGS=--round-trips
 step "control groups" simulate SEEDS=400002..400003
+step "secrets sync" simulate SEEDS=500002..500002
 step "random operators" simulate SEEDS=2..7 ARGS=--operators
 step "random operators at sync-strict" simulate SEEDS=100000..100003 ARGS=--operators
 step "a demotion during rotate-root" simulate SEEDS=100019..100019 ARGS=--operators
