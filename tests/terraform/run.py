@@ -144,7 +144,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("groups", nargs="*", metavar="GROUP", help=f"{', '.join(GROUPS)}; default: all")
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--vault", action="store_true", help="run against Vault instead of Coffer, without Enterprise features")
-    mode.add_argument("--namespace", action="store_true", help="run inside a namespace, without the groups root, enterprise and secrets_sync")
+    mode.add_argument("--namespace", action="store_true", help="run inside a namespace, without root, enterprise and secrets_sync")
     mode.add_argument("--replace", action="store_true", help="replace all but mounts and namespaces, instead of destroying them")
     parser.add_argument("--keep", type=Path, metavar="FOLDER", help="new folder that retains the state and the logs")
     parser.add_argument("--coffer", required=True, help=argparse.SUPPRESS)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::named::Naming;
+use super::named::NamingRule;
 use super::settings::Settings;
 use crate::base::sync_keys;
 use crate::mounts::all_paths;
@@ -71,7 +71,7 @@ impl Config {
     }
 }
 
-/// What happens to the copies of a deleted destination.
+/// The treatment of the copies of a deleted destination.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Ending {
@@ -144,8 +144,8 @@ pub struct Association {
     pub accessor: String,
     /// The path of the mount in its namespace when the association was written. It names a mount that has since been disabled.
     pub mount_path: String,
-    /// That of the destination when the association was written.
-    pub naming: Option<Naming>,
+    /// The destination's rule at the last write of the association.
+    pub naming: Option<NamingRule>,
     pub updated_ms: u64,
     /// Whether the copies are being removed, after which the association is deleted.
     pub is_removing: bool,

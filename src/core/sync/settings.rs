@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use url::{Host, Url};
 
-use super::named::{AwsSettings, KubernetesSettings, Naming};
+use super::named::{AwsSettings, KubernetesSettings, NamingRule};
 use super::remote_kv::VaultSettings;
 use coffer_sdk::{EngineError, FieldData};
 use coffer_types::{fields_of, without_credentials};
@@ -54,7 +54,7 @@ impl Settings {
     }
 
     /// Returns how new associations name their copies; `None` if a copy has the path of its secret.
-    pub fn naming(&self) -> Option<Naming> {
+    pub fn naming(&self) -> Option<NamingRule> {
         match self {
             Self::AwsSm(settings) => Some(settings.naming()),
             Self::Kubernetes(settings) => Some(settings.naming()),

@@ -19,7 +19,7 @@ pub fn is_syncable(mounted: &MountedEngine) -> bool {
     is_kv && mounted.mount.scope == Scope::Shared && mounted.mount.options.get("version").is_some_and(|version| version == "2")
 }
 
-/// What the workers of all destinations share.
+/// The state that the workers of all destinations share.
 pub(super) struct Source {
     pub ctx: Arc<NodeContext>,
     pub mounts: Arc<MountTable>,

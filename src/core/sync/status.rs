@@ -1,4 +1,4 @@
-//! What operators see of destinations and associations.
+//! The status of destinations and associations, for operators.
 
 use std::sync::Arc;
 

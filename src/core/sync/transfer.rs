@@ -1,4 +1,4 @@
-//! What the transfers to all types of destinations share. A transfer brings the copies of one secret up to date.
+//! The common steps of all transfers. A transfer brings the copies of one secret up to date.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use super::connection::Session;
 use super::error::{Failure, TransferError};
 use super::marker::Hop;
-use super::named::Naming;
+use super::named::NamingRule;
 use super::queue::Task;
 use super::rows::{Ending, MountState, SecretId};
 use super::worker::{REPEAT_AFTER, Worker};
@@ -33,7 +33,7 @@ pub(super) enum Cause {
 }
 
 /// The state that a copy should have.
-pub enum Wanted {
+pub enum CopyState {
     Secret(CurrentSecret),
     /// No data, until the secret is written again.
     Deleted,
@@ -41,18 +41,18 @@ pub enum Wanted {
     Removed,
 }
 
-/// What a transfer must achieve.
+/// The intended result of a transfer.
 pub(super) struct Goal {
     /// Accessor of the secret's mount.
     pub accessor: String,
-    pub wanted: Wanted,
-    /// That of the newest association.
-    pub naming: Option<Naming>,
+    pub wanted: CopyState,
+    /// The rule of the newest association.
+    pub naming: Option<NamingRule>,
 }
 
 impl Goal {
     pub fn secret(&self) -> Option<&CurrentSecret> {
-        if let Wanted::Secret(secret) = &self.wanted { Some(secret) } else { None }
+        if let CopyState::Secret(secret) = &self.wanted { Some(secret) } else { None }
     }
 
     pub fn expires(&self) -> Option<Timestamp> {
@@ -189,7 +189,8 @@ impl Worker {
         let is_kept = destination.ending != Some(Ending::Purge)
             && newest.as_ref().is_some_and(|association| !association.is_removing)
             && source.mount_state(destination, secret.mount_id())? != MountState::Gone;
-        let wanted = if is_kept { source.read(destination, secret)?.map_or(Wanted::Deleted, Wanted::Secret) } else { Wanted::Removed };
+        let wanted =
+            if is_kept { source.read(destination, secret)?.map_or(CopyState::Deleted, CopyState::Secret) } else { CopyState::Removed };
         let of_mount = source.mounted(destination, secret.mount_id())?.map(|mounted| mounted.mount.accessor.clone());
         let (accessor, naming) = newest.map(|association| (association.accessor, association.naming)).unzip();
         Ok(accessor.or(of_mount).map(|accessor| Goal { accessor, wanted, naming: naming.flatten() }))

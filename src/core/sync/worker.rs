@@ -37,12 +37,12 @@ const LISTED_REFUSALS_MAX: usize = 10;
 
 /// Tasks, with the signal for their loop.
 #[derive(Default)]
-pub(super) struct Lane {
+pub(super) struct TaskLane {
     pub queue: Mutex<Queue>,
     pub changed: Notify,
 }
 
-/// What a worker has learned of its destination.
+/// The results of a worker's calls.
 #[derive(Default)]
 pub(super) struct WorkerState {
     /// The stored reasons, by secret.
@@ -91,12 +91,12 @@ pub(super) struct Worker {
     pub destination_revision: u64,
     pub generation: u64,
     is_paused: bool,
-    pub changes: Lane,
-    pub checks: Lane,
+    pub changes: TaskLane,
+    pub checks: TaskLane,
     /// Notified when a mount or a namespace has changed.
     pub layout_changed: Notify,
     pub state: Mutex<WorkerState>,
-    /// Its holder is the only one that probes a failing destination.
+    /// Only the holder of this lock probes a failing destination.
     connection: tokio::sync::Mutex<Connection>,
     pub slots: Semaphore,
     pub check_slots: Semaphore,
@@ -126,8 +126,8 @@ impl Worker {
             source,
             destination,
             is_paused,
-            changes: Lane::default(),
-            checks: Lane::default(),
+            changes: TaskLane::default(),
+            checks: TaskLane::default(),
             layout_changed: Notify::new(),
             state: Mutex::new(state),
             connection: connection.into(),
@@ -179,7 +179,7 @@ impl Worker {
     }
 
     /// Runs the tasks of `lane`. Each returns when it must run again.
-    async fn drain<F: Future<Output = (Task, Option<Timestamp>)>>(&self, lane: &Lane, run: impl Fn(Task) -> F) {
+    async fn drain<F: Future<Output = (Task, Option<Timestamp>)>>(&self, lane: &TaskLane, run: impl Fn(Task) -> F) {
         let mut running = FuturesUnordered::new();
         loop {
             let next_due = {
@@ -261,7 +261,7 @@ impl Worker {
     }
 
     pub fn status(&self) -> DestinationStatus {
-        let counts = |lane: &Lane| {
+        let counts = |lane: &TaskLane| {
             let queue = lane.queue.lock();
             (queue.pending(), queue.oldest())
         };

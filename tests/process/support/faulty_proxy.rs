@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 pub enum Fault {
     /// Responds with this status and code, instead of the storage.
     Error(u16, &'static str),
-    /// Closes the connection after so many bytes of the storage's response.
+    /// Closes the connection after this number of bytes of the storage's response.
     CutAfter(u64),
 }
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use url::Url;
 
-use super::naming::{Alphabet, Naming, TEMPLATE};
+use super::naming::{Alphabet, NamingRule, TEMPLATE};
 use crate::sync::settings::{check_address, is_sent, masked};
 use coffer_sdk::FieldType::{self, Duration, Flag, List, Text};
 use coffer_sdk::external::AllowedNetworks;
@@ -138,14 +138,14 @@ impl AwsSettings {
         if is_allowed { Ok(service) } else { Err(format!("the endpoint has the port {port}: add it to allowed_ports")) }
     }
 
-    pub fn naming(&self) -> Naming {
+    pub fn naming(&self) -> NamingRule {
         let is_per_key = self.granularity == PER_KEY;
         let template = match self.secret_name_template.as_str() {
             "" if is_per_key => [DEFAULT_TEMPLATE, "/{{ .SecretKey }}"].concat(),
             "" => DEFAULT_TEMPLATE.to_owned(),
             template => template.to_owned(),
         };
-        Naming { template, is_per_key, alphabet: Alphabet::Aws }
+        NamingRule { template, is_per_key, alphabet: Alphabet::Aws }
     }
 
     pub fn has_place_of(&self, other: &Self) -> bool {

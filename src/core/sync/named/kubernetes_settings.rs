@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::naming::{Alphabet, Naming, TEMPLATE};
+use super::naming::{Alphabet, NamingRule, TEMPLATE};
 use crate::sync::settings::{check_address, is_sent, masked};
 use coffer_sdk::FieldType::{Flag, Text};
 use coffer_sdk::external::kubernetes::KubernetesApi;
@@ -63,9 +63,9 @@ impl KubernetesSettings {
         Ok(new)
     }
 
-    pub fn naming(&self) -> Naming {
+    pub fn naming(&self) -> NamingRule {
         let template = if self.secret_name_template.is_empty() { DEFAULT_TEMPLATE } else { &self.secret_name_template };
-        Naming { template: template.to_owned(), is_per_key: false, alphabet: Alphabet::Kubernetes }
+        NamingRule { template: template.to_owned(), is_per_key: false, alphabet: Alphabet::Kubernetes }
     }
 
     pub(super) fn api(&self) -> KubernetesApi<'_> {

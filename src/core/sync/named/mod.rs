@@ -21,14 +21,14 @@ pub use aws::AwsStore;
 pub use aws_settings::{AWS_FIELDS, AwsSettings};
 pub use kubernetes::KubernetesStore;
 pub use kubernetes_settings::{KUBERNETES_FIELDS, KubernetesSettings};
-pub use naming::Naming;
+pub use naming::NamingRule;
 
 use super::error::{Failure, TransferError, failure_of};
 use super::marker::Hop;
 use super::transfer::Cause;
 use coffer_types::{Secret, Timestamp};
 
-/// What a copy holds.
+/// The value of a copy.
 #[derive(Clone, Copy)]
 pub struct Content<'c> {
     /// The secret as JSON, or the text of one field.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::naming::{Naming, Origin};
+use super::naming::{NamingRule, Origin};
 use crate::base::sync_keys;
 use crate::mounts::all_paths;
 use crate::sync::SecretsSync;
@@ -28,14 +28,14 @@ pub(super) struct CopyName {
 }
 
 /// The names of one secret at one destination.
-pub(super) struct Names<'n> {
+pub(super) struct StoredNames<'n> {
     destination: &'n Destination,
     secret: &'n SecretId,
     /// The oldest first.
     pub copies: Vec<CopyName>,
 }
 
-impl Naming {
+impl NamingRule {
     /// Returns the parts of `secret`.
     pub(super) fn parts_of(&self, secret: &CurrentSecret) -> Result<Vec<Part>, EngineError> {
         let fields = || secret.fields().map_err(|_| EngineError::Internal("a secret is no JSON object".to_owned()));
@@ -43,7 +43,7 @@ impl Naming {
     }
 }
 
-impl<'n> Names<'n> {
+impl<'n> StoredNames<'n> {
     pub fn read(txn: &mut Txn, destination: &'n Destination, secret: &'n SecretId) -> Result<Self, BarrierError> {
         Ok(Self { destination, secret, copies: txn.get_json(&sync_keys::copy(&destination.id, secret.as_str()))?.unwrap_or_default() })
     }
@@ -54,7 +54,7 @@ impl<'n> Names<'n> {
     }
 
     /// Stores a name for each of `parts` that lacks one by `naming`. Returns why a part could get none.
-    pub fn claim(&mut self, source: &Source, txn: &mut Txn, naming: &Naming, parts: &[Part]) -> Result<Option<String>, EngineError> {
+    pub fn claim(&mut self, source: &Source, txn: &mut Txn, naming: &NamingRule, parts: &[Part]) -> Result<Option<String>, EngineError> {
         let (destination, secret, before) = (self.destination, self.secret, self.copies.clone());
         if parts.len() > COPIES_MAX {
             return Ok(Some(format!("with the granularity secret-key, a secret can have {COPIES_MAX} keys")));
@@ -118,7 +118,8 @@ impl SecretsSync {
     pub fn check_names(&self, destination: &Destination, secret: &SecretId, association: &Association) -> Result<(), EngineError> {
         let Some((naming, current)) = association.naming.as_ref().zip(self.source.read(destination, secret)?) else { return Ok(()) };
         let mut txn = self.source.begin()?;
-        let refusal = Names::read(&mut txn, destination, secret)?.claim(&self.source, &mut txn, naming, &naming.parts_of(&current)?)?;
+        let refusal =
+            StoredNames::read(&mut txn, destination, secret)?.claim(&self.source, &mut txn, naming, &naming.parts_of(&current)?)?;
         refusal.map_or(Ok(()), |reason| Err(EngineError::Invalid(reason)))
     }
 
@@ -131,7 +132,7 @@ impl SecretsSync {
     ) -> Result<Vec<(Part, String)>, EngineError> {
         let Some(naming) = association.naming.as_ref().filter(|_| !secret.is_folder()) else { return Ok(Vec::new()) };
         let Some(current) = self.source.read(destination, secret)? else { return Ok(Vec::new()) };
-        let names = Names::read(&mut self.source.begin()?, destination, secret)?;
+        let names = StoredNames::read(&mut self.source.begin()?, destination, secret)?;
         Ok(naming.parts_of(&current)?.iter().filter_map(|part| Some((part.clone(), names.of(part)?.name.clone()))).collect())
     }
 }

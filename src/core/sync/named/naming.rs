@@ -38,9 +38,9 @@ impl Alphabet {
     }
 }
 
-/// How a secret is divided into copies, and how they are named.
+/// The rule that divides a secret into copies, and names them.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Naming {
+pub struct NamingRule {
     pub template: String,
     /// Whether each field of the secret has a copy of its own.
     pub is_per_key: bool,
@@ -56,7 +56,7 @@ pub(super) struct Origin<'o> {
     pub path: &'o str,
 }
 
-impl Naming {
+impl NamingRule {
     /// Checks the template with an example.
     pub fn check(&self, ctx: &NodeContext, destination: &Destination) -> Result<(), String> {
         let origin = Origin { destination, mount_path: "secret/", accessor: "kv_0123abcd", path: "app/database" };

@@ -2,11 +2,11 @@
 
 use std::sync::atomic::Ordering;
 
-use super::names::{Names, Part};
+use super::names::{Part, StoredNames};
 use super::{Content, Edit, NamedSession, Store};
 use crate::sync::error::TransferError;
 use crate::sync::rows::SecretId;
-use crate::sync::transfer::{Cause, Delivery, Goal, Wanted};
+use crate::sync::transfer::{Cause, CopyState, Delivery, Goal};
 use crate::sync::worker::Worker;
 use coffer_sdk::EngineError;
 
@@ -80,11 +80,11 @@ impl Worker {
         }
         refusal.map_or(Ok(()), Err)?;
         // A late call could create a deleted copy again, so its name stays for a repetition.
-        let is_final = unused.is_empty() || matches!(goal.wanted, Wanted::Removed);
+        let is_final = unused.is_empty() || matches!(goal.wanted, CopyState::Removed);
         let repeat_at = self.state.lock().unsettled_until.filter(|until| !is_final && self.now() < *until);
         if !unused.is_empty() && repeat_at.is_none() {
             let released = self.source.ctx.write(|txn| {
-                Names::read(txn, &self.destination, secret)?.release(txn, &unused);
+                StoredNames::read(txn, &self.destination, secret)?.release(txn, &unused);
                 Ok(())
             });
             released.await.map_err(EngineError::from)?;
@@ -93,11 +93,11 @@ impl Worker {
     }
 
     /// Returns the names of all copies that should exist or may exist, and why a part has none.
-    async fn claim_names<'n>(&'n self, secret: &'n SecretId) -> Result<(Names<'n>, Option<String>), EngineError> {
+    async fn claim_names<'n>(&'n self, secret: &'n SecretId) -> Result<(StoredNames<'n>, Option<String>), EngineError> {
         let goal = self.goal(secret)?;
         let parts = goal.as_ref().map_or(Ok(Vec::new()), Goal::parts)?;
         let claimed = self.source.ctx.write(|txn| {
-            let mut names = Names::read(txn, &self.destination, secret)?;
+            let mut names = StoredNames::read(txn, &self.destination, secret)?;
             let naming = goal.as_ref().and_then(|goal| goal.naming.as_ref()).filter(|_| !parts.is_empty());
             let refusal = naming.map_or(Ok(None), |naming| names.claim(&self.source, txn, naming, &parts))?;
             Ok((names, refusal))

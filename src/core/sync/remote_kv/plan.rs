@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::sync::error::TransferError;
 use crate::sync::marker::{Hop, MARKER, has_other_owner};
-use crate::sync::transfer::Wanted;
+use crate::sync::transfer::CopyState;
 use coffer_sdk::CurrentSecret;
 use coffer_types::Timestamp;
 
@@ -63,7 +63,7 @@ pub fn plan<'s>(
     target: Target<'_>,
     hop: &Hop<'_>,
     copy: Option<&CopyMetadata>,
-    wanted: &'s Wanted,
+    wanted: &'s CopyState,
     now: Timestamp,
 ) -> Result<Option<Change<'s>>, TransferError> {
     let generation = hop.generation_in(copy.and_then(CopyMetadata::marker).map(String::as_str))?;
@@ -73,17 +73,17 @@ pub fn plan<'s>(
         secret.custom_metadata.get(MARKER).is_some_and(|marker| marker.split(',').any(|hop| hop.split('/').next() == Some(target.accessor)))
     };
     match wanted {
-        Wanted::Removed => Ok(own_copy.map(|_| Change::Remove)),
-        Wanted::Secret(_) if target.accessor == hop.accessor => {
+        CopyState::Removed => Ok(own_copy.map(|_| Change::Remove)),
+        CopyState::Secret(_) if target.accessor == hop.accessor => {
             Err(TransferError::Refused("the target is the mount of the secret".to_owned()))
         }
-        Wanted::Secret(secret) if !is_from_target(secret) => {
+        CopyState::Secret(secret) if !is_from_target(secret) => {
             if copy.is_some() && own_copy.is_none() && !target.overwrites {
                 return Err(has_other_owner());
             }
             Ok(Some(write(hop, copy, secret, now)))
         }
-        Wanted::Secret(_) | Wanted::Deleted => Ok(own_copy.and_then(|copy| destroy(hop, copy, generation == Some(hop.generation)))),
+        CopyState::Secret(_) | CopyState::Deleted => Ok(own_copy.and_then(|copy| destroy(hop, copy, generation == Some(hop.generation)))),
     }
 }
 
@@ -119,14 +119,14 @@ mod tests {
     use super::*;
     use coffer_types::Secret;
 
-    fn secret(marker: &str) -> Wanted {
+    fn secret(marker: &str) -> CopyState {
         let custom_metadata = BTreeMap::from_iter((!marker.is_empty()).then(|| (MARKER.to_owned(), marker.to_owned())));
-        Wanted::Secret(CurrentSecret { version: 1, json: Secret::new(b"{}".to_vec()), custom_metadata, expires: None })
+        CopyState::Secret(CurrentSecret { version: 1, json: Secret::new(b"{}".to_vec()), custom_metadata, expires: None })
     }
 
     /// `marker` is that of the copy, if there is one.
     #[track_caller]
-    fn check(marker: Option<&str>, wanted: &Wanted, overwrites: bool, expected: &str) {
+    fn check(marker: Option<&str>, wanted: &CopyState, overwrites: bool, expected: &str) {
         let copy = marker.map(|marker| {
             let metadata = json!({
                 "current_version": 7, "custom_metadata": { MARKER: marker }, "max_versions": 1, "cas_required": true,
@@ -152,10 +152,10 @@ mod tests {
         check(None, &secret(""), false, "write 0 kv_hq/shop/2");
         check(Some("kv_hq/shop/2"), &secret(""), false, "write 7 -");
         check(Some("kv_hq/shop/1"), &secret(""), false, "write 7 kv_hq/shop/2");
-        check(Some("kv_hq/shop/2"), &Wanted::Deleted, false, "destroy [7] -");
-        check(Some("kv_hq/shop/1"), &Wanted::Deleted, false, "destroy [7] kv_hq/shop/2");
-        check(Some("kv_hq/shop/2"), &Wanted::Removed, false, "remove");
-        check(None, &Wanted::Deleted, false, "nothing");
+        check(Some("kv_hq/shop/2"), &CopyState::Deleted, false, "destroy [7] -");
+        check(Some("kv_hq/shop/1"), &CopyState::Deleted, false, "destroy [7] kv_hq/shop/2");
+        check(Some("kv_hq/shop/2"), &CopyState::Removed, false, "remove");
+        check(None, &CopyState::Deleted, false, "nothing");
     }
 
     #[test]
@@ -163,14 +163,14 @@ mod tests {
         for marker in ["", "kv_hq/ship/2", "kv_other/shop/2", "kv_hq/shop/2,kv_other/shop/2"] {
             check(Some(marker), &secret(""), false, "the name has another owner");
             check(Some(marker), &secret(""), true, "write 7 kv_hq/shop/2");
-            check(Some(marker), &Wanted::Deleted, true, "nothing");
-            check(Some(marker), &Wanted::Removed, true, "nothing");
+            check(Some(marker), &CopyState::Deleted, true, "nothing");
+            check(Some(marker), &CopyState::Removed, true, "nothing");
         }
     }
 
     #[test]
     fn a_replaced_primary_changes_nothing() {
-        for wanted in [secret(""), Wanted::Deleted, Wanted::Removed] {
+        for wanted in [secret(""), CopyState::Deleted, CopyState::Removed] {
             check(Some("kv_hq/shop/3"), &wanted, true, "a later primary");
         }
     }

@@ -21,7 +21,7 @@ const INDEX: HeaderName = HeaderName::from_static("x-vault-index");
 /// Maximum size of a response: a secret, or a list of 200,000 names.
 const RESPONSE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// What all sessions of a destination share.
+/// The state that all sessions of a destination share.
 pub(super) struct Client {
     pub settings: VaultSettings,
     pub trust: TlsTrust,

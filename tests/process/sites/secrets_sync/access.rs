@@ -1,4 +1,4 @@
-//! Who may sync what, and to where.
+//! Permissions, logins and networks of secrets sync.
 
 use serde_json::json;
 

@@ -81,7 +81,7 @@ fn a_shop_that_was_away_during_a_failover_gets_the_values_of_the_successor_and_k
     let values = || ["a", "b", "lost"].map(|path| value_at(shop, path).unwrap_or_default());
     assert_eq!(values(), ["first", "second", ""]);
 
-    // The former primary returns while its successor is down, and is told to check.
+    // The former primary returns while its successor is down, and runs a check.
     second.nodes[0].kill();
     first.restart(0, &keys);
     wait_until("the former primary accepts writes", TIMEOUT, || {
