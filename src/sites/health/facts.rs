@@ -207,13 +207,13 @@ pub struct Work {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SyncFault {
-    /// The path of its namespace; empty for root.
+    /// Path of the destination's namespace; empty for root.
     pub namespace: String,
-    /// Its type.
+    /// Type of the destination.
     pub kind: String,
-    /// Its name.
+    /// Name of the destination.
     pub name: String,
-    /// Whether it refuses a login or a secret, instead of being late.
+    /// Whether the destination refuses a login or a secret, instead of being late.
     pub is_refusal: bool,
     /// The cause.
     pub reason: String,
